@@ -15,6 +15,7 @@ pub mod coverage;
 pub mod error;
 pub mod json;
 pub mod members;
+pub mod mount;
 pub mod operation;
 pub mod query;
 mod session;

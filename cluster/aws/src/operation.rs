@@ -160,7 +160,7 @@ pub trait Operation: 'static {
 /// No ARN is longer: what is can't be compared with patterns at anybody's cost.
 const RESOURCE_BYTES_MAX: usize = 2_048;
 
-type Invoked<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, AwsError>> + Send + 'a>>;
+pub(crate) type Invoked<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, AwsError>> + Send + 'a>>;
 
 /// Decode → validate → prepare → authorize → handle → encode, of one operation, with its types erased.
 type Invoke<C> = for<'a> fn(&'a Arc<C>, &'a Call, Bytes, &'a dyn Authorizer) -> Invoked<'a>;

@@ -5,8 +5,8 @@
 
 use crate::limits::Limits;
 use breakwater_aws::audit::TlsCell;
+pub use breakwater_aws::mount::{BoxError, RouteBody};
 use bytes::Bytes;
-use http_body_util::combinators::BoxBody;
 use hyper::body::{Body, Frame, SizeHint};
 use std::io;
 use std::mem::MaybeUninit;
@@ -211,11 +211,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Noting<S> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
-
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// The body of a route's answer; it may have no end.
-pub type RouteBody = BoxBody<Bytes, BoxError>;
 
 /// An answer's body: whole, as every operation's, or a route's.
 pub enum AnswerBody {

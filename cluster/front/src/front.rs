@@ -15,11 +15,11 @@ use crate::absent;
 use crate::addresses::Addresses;
 use crate::answer::{self, Answer, Format};
 use crate::body::{Bodies, BodyError, HeldBody, Room, Sent};
-use crate::connection::{AnswerBody, Connection, Phase, RouteBody};
+use crate::connection::{AnswerBody, Connection, Phase};
 use crate::faults::DrawnFaults;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
-use crate::mount::{Described, Mounted};
+use crate::mount::{Described, Mount};
 use crate::mounts::{Mounts, Target};
 use crate::objects;
 use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
@@ -30,6 +30,7 @@ use breakwater_aws::authorize::{About, Authorizer};
 use breakwater_aws::call::{Call, Principal, RequestId};
 use breakwater_aws::content::Content;
 use breakwater_aws::error::AwsError;
+use breakwater_aws::mount::Route;
 use breakwater_aws::operation::{Access, Plane, Protocol};
 use breakwater_aws::query::{self, Form};
 use breakwater_aws::usage::{Usage, Used};
@@ -59,17 +60,6 @@ const RECORDING: Duration = Duration::from_secs(1);
 
 /// The edge asks here whether requests may be sent to this process.
 pub const HEALTH_PATH: &str = "/_breakwater/health";
-
-/// Pages on the same port that are not AWS's, as the console: everything under a path that begins with `/_`.
-/// An answer without an end should write something now and then: a client that left may show in no other way.
-/// Where the client speaks TLS, the request's extensions hold [`audit::Tls`].
-pub trait Route: Send + Sync + 'static {
-    fn serve(
-        &self,
-        request: Request<Incoming>,
-        source: SocketAddr,
-    ) -> Pin<Box<dyn Future<Output = Response<RouteBody>> + Send>>;
-}
 
 /// Where a call comes from.
 #[derive(Clone, Debug)]
@@ -535,7 +525,7 @@ impl Front {
     /// From a known caller to the answer: authorize → operation → event.
     async fn perform(
         self: &Arc<Self>,
-        mount: &Arc<dyn Mounted>,
+        mount: &Arc<Mount>,
         index: usize,
         principal: Arc<Principal>,
         Input { json: body, value, content }: Input,
@@ -611,7 +601,7 @@ impl Front {
     /// The operation, and its event.
     async fn finish(
         self: Arc<Self>,
-        mount: Arc<dyn Mounted>,
+        mount: Arc<Mount>,
         index: usize,
         mut call: Call,
         body: Bytes,
@@ -769,7 +759,7 @@ impl Front {
     }
 
     /// An error before any operation had the request.
-    fn refuse(&self, mount: Option<&dyn Mounted>, e: AwsError, format: Format, request_id: &RequestId) -> Answer {
+    fn refuse(&self, mount: Option<&Mount>, e: AwsError, format: Format, request_id: &RequestId) -> Answer {
         let service = mount.map_or(self.mounts.first_service(), |m| m.names().service);
         if e.status >= 500 {
             tracing::warn!(service, code = %e.code, cause = e.cause.as_deref().unwrap_or_default(), "failed");

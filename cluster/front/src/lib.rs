@@ -28,8 +28,8 @@ mod unchecked;
 mod upload;
 
 pub use addresses::Addresses;
-pub use connection::{BoxError, RouteBody};
-pub use front::{Front, FrontBuilder, HEALTH_PATH, Next, Origin, Route, WebHandler};
+pub use breakwater_aws::mount::{BoxError, Route, RouteBody};
+pub use front::{Front, FrontBuilder, HEALTH_PATH, Next, Origin, WebHandler};
 pub use limits::Limits;
 pub use relay::{Relay, RelayedRequest, RelayedResponse};
 pub use server::Server;

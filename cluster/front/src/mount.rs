@@ -5,13 +5,13 @@ use breakwater_aws::authorize::Authorizer;
 use breakwater_aws::call::Call;
 use breakwater_aws::coverage::UNSIGNED;
 use breakwater_aws::error::AwsError;
-use breakwater_aws::operation::{Access, OperationEntry, Plane, Protocol, Service};
+use breakwater_aws::mount::{BoundService, OperationSummary};
+use breakwater_aws::operation::{Access, Plane, Protocol};
 use breakwater_protocols::Model;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 
 pub struct Names {
     pub service: &'static str,
@@ -32,35 +32,16 @@ pub struct Described<'a> {
     pub metrics: &'a OperationMetrics,
 }
 
-pub trait Mounted: Send + Sync {
-    fn names(&self) -> &Names;
-    /// AWS's, where the service is described by it.
-    fn model(&self) -> Option<&'static Model>;
-    /// The operation's place in the list.
-    fn find(&self, operation: &str) -> Option<usize>;
-    /// Whether AWS's service has the operation, and this one doesn't.
-    fn lacks(&self, operation: &str) -> bool;
-    fn operation(&self, index: usize) -> Described<'_>;
-    fn invoke<'a>(
-        &'a self,
-        index: usize,
-        call: &'a Call,
-        body: Bytes,
-        authorizer: &'a dyn Authorizer,
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, AwsError>> + Send + 'a>>;
-}
-
-pub struct Mount<C: 'static> {
+pub struct Mount {
     names: Names,
     model: Option<&'static Model>,
-    service: &'static Service<C>,
-    context: Arc<C>,
+    service: BoundService,
     index: HashMap<&'static str, usize>,
     metrics: Vec<OperationMetrics>,
 }
 
-impl<C: Send + Sync> Mount<C> {
-    pub fn new(service: &'static Service<C>, context: Arc<C>, metrics: &Metrics) -> Self {
+impl Mount {
+    pub fn new(service: BoundService, metrics: &Metrics) -> Self {
         for operation in service.operations.iter().filter(|operation| operation.unsigned) {
             assert!(UNSIGNED.contains(&(service.name, operation.name)), "{} is open to all", operation.name);
         }
@@ -80,40 +61,45 @@ impl<C: Send + Sync> Mount<C> {
                 model_namespace: service.model_namespace,
                 protocol: service.protocol,
             },
-            service,
-            context,
             index: service.operations.iter().enumerate().map(|(i, o)| (o.name, i)).collect(),
             metrics: service.operations.iter().map(|o| metrics.operation(service.name, o.name)).collect(),
+            service,
         }
     }
-}
 
-impl<C: Send + Sync> Mounted for Mount<C> {
-    fn names(&self) -> &Names {
+    pub fn names(&self) -> &Names {
         &self.names
     }
-    fn model(&self) -> Option<&'static Model> {
+
+    /// AWS's, where the service is described by it.
+    pub fn model(&self) -> Option<&'static Model> {
         self.model
     }
-    fn find(&self, operation: &str) -> Option<usize> {
+
+    /// The operation's place in the list.
+    pub fn find(&self, operation: &str) -> Option<usize> {
         self.index.get(operation).copied()
     }
-    fn lacks(&self, operation: &str) -> bool {
+
+    /// Whether AWS's service has the operation, and this one doesn't.
+    pub fn lacks(&self, operation: &str) -> bool {
         let in_model = self.model.is_some_and(|model| model.operation(operation).is_some());
         self.service.missing.contains(&operation) || in_model && !self.index.contains_key(operation)
     }
-    fn operation(&self, index: usize) -> Described<'_> {
-        let &OperationEntry { name, access, plane, read_only, logs_response, unsigned, members, .. } =
+
+    pub fn operation(&self, index: usize) -> Described<'_> {
+        let &OperationSummary { name, access, plane, read_only, logs_response, unsigned, members } =
             &self.service.operations[index];
         Described { name, access, plane, read_only, logs_response, unsigned, members, metrics: &self.metrics[index] }
     }
-    fn invoke<'a>(
+
+    pub fn invoke<'a>(
         &'a self,
         index: usize,
         call: &'a Call,
         body: Bytes,
         authorizer: &'a dyn Authorizer,
     ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, AwsError>> + Send + 'a>> {
-        self.service.operations[index].invoke(&self.context, call, body, authorizer)
+        self.service.invoke(index, call, body, authorizer)
     }
 }

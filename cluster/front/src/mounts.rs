@@ -1,7 +1,7 @@
 //! Finds the service and operation that a request names, by its Query form, `X-Amz-Target` or signature.
 
 use crate::absent::{self, truncated};
-use crate::mount::Mounted;
+use crate::mount::Mount;
 use crate::objects;
 use crate::relay::Relay;
 use breakwater_aws::content::Authenticated;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The service and operation that a request names, with the request's form if it uses the Query protocol.
 pub struct Target<'a> {
-    pub mount: &'a Arc<dyn Mounted>,
+    pub mount: &'a Arc<Mount>,
     pub index: usize,
     pub form: Option<Form>,
 }
@@ -25,11 +25,11 @@ pub struct Target<'a> {
 #[derive(Default)]
 pub struct Mounts {
     /// Services by the prefix of `X-Amz-Target`, or by API version if they use the Query protocol.
-    by_prefix: HashMap<&'static str, Arc<dyn Mounted>>,
+    by_prefix: HashMap<&'static str, Arc<Mount>>,
     /// Services that a model describes, by signing name.
-    by_signature: HashMap<&'static str, (Arc<dyn Mounted>, &'static Model)>,
+    by_signature: HashMap<&'static str, (Arc<Mount>, &'static Model)>,
     /// S3 Control, which has S3's signing name.
-    s3_control: Option<(Arc<dyn Mounted>, &'static Model)>,
+    s3_control: Option<(Arc<Mount>, &'static Model)>,
     first: Option<&'static str>,
     queries: bool,
     /// The relay to the region's front doors that have more services.
@@ -48,7 +48,7 @@ fn names_bucket(parts: &Parts) -> bool {
 }
 
 impl Mounts {
-    pub fn add(&mut self, prefix: &'static str, mount: Arc<dyn Mounted>) {
+    pub fn add(&mut self, prefix: &'static str, mount: Arc<Mount>) {
         let names = mount.names();
         self.first.get_or_insert(names.service);
         self.queries |= names.protocol == Protocol::Query;
@@ -69,7 +69,7 @@ impl Mounts {
     }
 
     /// Returns the modelled service that the request is signed for. The signature isn't verified yet.
-    pub fn modelled(&self, parts: &Parts) -> Option<(&Arc<dyn Mounted>, &'static Model)> {
+    pub fn modelled(&self, parts: &Parts) -> Option<(&Arc<Mount>, &'static Model)> {
         if self.by_signature.is_empty() || self.target(parts).is_some() {
             return None;
         }

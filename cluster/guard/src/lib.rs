@@ -9,7 +9,6 @@
 //!
 //! Start reading at [`Guard`], then [`records`].
 
-pub mod api_faults;
 mod guard;
 mod kept;
 mod managed;

@@ -1,6 +1,6 @@
 //! Applies the faults in the host's file: a full disk and slow links.
 
-use breakwater_faults_contract::hosts::{NODE_FAULTS_FILE, NodeFaults};
+use breakwater_types::node_faults::{NODE_FAULTS_FILE, NodeFaults};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

@@ -3,7 +3,7 @@
 
 use crate::process::Process;
 use breakwater_build::boxed;
-use breakwater_faults_contract::hosts::RELOAD_PATH;
+use breakwater_types::node_faults::RELOAD_PATH;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode};

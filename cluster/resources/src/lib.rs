@@ -43,7 +43,7 @@ pub use operation::{
     RequestTags, ResourceOperation, count_operations, join_operations, resource_entry, resource_policy,
 };
 pub use page::Page;
-pub use platform::{Mounts, Platform};
+pub use platform::Platform;
 pub use resource_kind::{Record, ResourceKind, TagAccess, Tagged, name_in};
 pub use scan::Scan;
 pub use store::{Change, Store, Versioned, put};

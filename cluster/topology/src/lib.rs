@@ -1,4 +1,5 @@
 //! What runs where in the region, and a timeline of what happened to it. The console draws both as its map.
+//! Both kinds of front door also get the injected faults from here, which the map shows too.
 //!
 //! This crate must not: decide who may see what, or change anything but the timeline.
 //!
@@ -8,6 +9,7 @@
 //!
 //! Start reading at [`observer`].
 
+pub mod api_faults;
 mod changes;
 mod liveness;
 pub mod model;

@@ -79,9 +79,9 @@ struct Progress {
 }
 
 impl Observer {
-    pub fn start(platform: &Platform, sources: Sources) -> Arc<Observer> {
+    pub fn start(platform: &Platform, sources: Sources, fault_controller: Arc<dyn FaultController>) -> Arc<Observer> {
         let observer = Arc::new(Observer {
-            fault_controller: platform.fault_controller.clone(),
+            fault_controller,
             sources,
             nodes: platform.nodes.clone(),
             api_faults: platform.api_faults.clone(),

@@ -11,6 +11,7 @@ pub mod formats;
 pub mod hash;
 pub mod ids;
 pub mod instance;
+pub mod node_faults;
 mod scaling;
 
 pub use clock::{Clock, ManualClock, SharedClock, SystemClock, rfc3339};

@@ -78,13 +78,15 @@ impl Node {
             guard: identities.guard.clone(),
             audit: stores.audit.clone(),
             series: stores.series.clone(),
+            fault_controller: base.controller.clone(),
         };
-        let endpoints = services::start(&base.platform, settings, parts, pages)?;
-        let observer = crate::topology::start(&base.platform, &stores.groups, &base.tables, &endpoints);
+        let (endpoints, web) = services::start(&base.platform, settings, parts, pages)?;
+        let observer =
+            crate::topology::start(&base.platform, &stores.groups, &base.tables, &endpoints, base.controller.clone());
         health.watch(&base.platform, endpoints);
         breakwater_dynamodb_management::throttling::serve(&base.tables, pages);
         serving::register_metrics(&base, &stores, &identities, pages);
-        let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, pages).await?;
+        let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, web, pages).await?;
         breakwater_topology::samples::serve(&network.transport, &front, &stores.groups);
         Ok(Node { network, stores, server, front })
     }

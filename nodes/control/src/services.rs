@@ -13,6 +13,8 @@ use breakwater_aws::coverage::Covered;
 use breakwater_cloudtrail::delivery::Periods;
 use breakwater_compute_contract::View;
 use breakwater_dynamodb as dynamodb;
+use breakwater_faults_contract::hosts::FaultController;
+use breakwater_front::WebHandler;
 use breakwater_guard::Guard;
 use breakwater_kms_contract::Keys;
 use breakwater_metrics_store::MetricsService;
@@ -60,13 +62,19 @@ pub struct NodeParts {
     pub guard: Arc<Guard>,
     pub audit: Arc<AuditService>,
     pub series: Arc<MetricsService>,
+    pub fault_controller: Arc<dyn FaultController>,
 }
 
 /// The services whose endpoints the edge forwards to, and the records that the routes of DNS names follow from.
 pub type Endpoints =
     (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>, View);
 
-pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pages: &Pages) -> Result<Endpoints> {
+pub fn start(
+    platform: &Arc<Platform>,
+    settings: &Settings,
+    node: NodeParts,
+    pages: &Pages,
+) -> Result<(Endpoints, Arc<dyn WebHandler>)> {
     let common = &settings.common;
     // The front door counts requests for unknown services under the first service.
     platform.mount(breakwater_dynamodb_management::service(), &node.tables);
@@ -111,6 +119,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
+    let web = breakwater_s3::web_handler(platform, s3.clone());
     let readers = breakwater_config::Readers::default()
         .with(breakwater_dynamodb_management::service(), &node.tables)
         .with(breakwater_ec2::service(), &ec2)
@@ -130,7 +139,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
             Box::pin(async move { ec2.plan_alarm_action(&account, action, &id, deadline).await })
         });
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control.clone(), sns, plan_instance_action);
-    start_fis(platform, common.account.clone(), cloudwatch.clone());
+    start_fis(platform, common.account.clone(), cloudwatch.clone(), node.fault_controller);
     let groups = crate::scaling_groups::start(platform, ec2, balancers.clone(), cloudwatch.clone(), control.clone());
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
@@ -156,21 +165,26 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let engines =
         EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances, certificates };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
-    for name in &platform.mounts.lock().service_names {
+    for name in platform.mounts.lock().services.iter().map(|service| service.name) {
         anyhow::ensure!(
-            all_services().into_iter().any(|service| service.name() == *name),
+            all_services().into_iter().any(|service| service.name() == name),
             "{name} is missing from all_services"
         );
     }
-    Ok((rds, dax, caches, names))
+    Ok(((rds, dax, caches, names), web))
 }
 
-fn start_fis(platform: &Arc<Platform>, first_account: AccountId, cloudwatch: Arc<breakwater_cloudwatch::Context>) {
+fn start_fis(
+    platform: &Arc<Platform>,
+    first_account: AccountId,
+    cloudwatch: Arc<breakwater_cloudwatch::Context>,
+    fault_controller: Arc<dyn FaultController>,
+) {
     let alarm_state: breakwater_fis::AlarmState = Box::new(move |scope, name, deadline| {
         let cloudwatch = cloudwatch.clone();
         Box::pin(async move { Ok(cloudwatch.alarm_state(&scope, &name, deadline).await?.map(|state| state.name())) })
     });
-    breakwater_fis::start(platform, breakwater_fis::Parts { first_account, alarm_state });
+    breakwater_fis::start(platform, breakwater_fis::Parts { first_account, alarm_state, fault_controller });
 }
 
 fn sns_settings(settings: &Settings) -> Result<breakwater_sns::Settings> {

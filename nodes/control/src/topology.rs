@@ -3,6 +3,7 @@
 use crate::services::Endpoints;
 use breakwater_cloudwatch::{ALARM, ALARMS, Alarm};
 use breakwater_consensus::Groups;
+use breakwater_faults_contract::hosts::FaultController;
 use breakwater_meta::Entry;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Platform, ServiceContext};
@@ -15,6 +16,7 @@ pub fn start(
     groups: &Arc<Groups>,
     tables: &Arc<breakwater_dynamodb::node::Context>,
     (rds, dax, caches, ec2): &Endpoints,
+    fault_controller: Arc<dyn FaultController>,
 ) -> Arc<Observer> {
     let owner_kinds = [
         breakwater_rds::Context::TAGGED_KINDS,
@@ -32,7 +34,7 @@ pub fn start(
         alarms: platform.mirror(ALARMS),
         read_alarm,
     };
-    Observer::start(platform, sources)
+    Observer::start(platform, sources, fault_controller)
 }
 
 fn read_alarm(entry: &Entry) -> Option<Resource> {

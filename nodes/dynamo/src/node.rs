@@ -11,7 +11,7 @@ use breakwater_consensus::{FirstId, GroupMetrics, Groups, Member, Place, discard
 use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, work_without_me};
 use breakwater_faults_contract::api;
 use breakwater_front::{FrontBuilder, Server};
-use breakwater_guard::{Guard, GuardMetrics, Usages, api_faults};
+use breakwater_guard::{Guard, GuardMetrics, Usages};
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
 use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
@@ -22,6 +22,7 @@ use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
+use breakwater_topology::api_faults;
 use breakwater_transport::Transport;
 use breakwater_types::{Formats, NodeKind, NodeName, Scope, SharedClock};
 use serde_json::json;

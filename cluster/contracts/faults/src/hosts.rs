@@ -2,28 +2,13 @@
 //! the fault controller. It polls each control node for orders, and needs no quorum of them.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
 /// The admin action of control nodes that takes a [`Poll`] and returns a [`PollResponse`].
 pub const POLL_PATH: &str = "/faults/poll";
 pub const SLOW_MS_MAX: u64 = 10_000;
-/// The file with a host's [`NodeFaults`], in its run folder.
-pub const NODE_FAULTS_FILE: &str = "faults.json";
-/// The admin action that makes a node or an agent read that file again.
-pub const RELOAD_PATH: &str = "/faults/reload";
-
-/// The faults that a host's processes apply to themselves. They are in a file, because they must outlast a restart.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NodeFaults {
-    pub is_disk_full: bool,
-    /// How long data from each peer is held back.
-    pub delays_ms: BTreeMap<IpAddr, u64>,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -12,6 +12,7 @@ use crate::unchecked::{UNCHECKED, Unguarded, anybody};
 use breakwater_aws::audit::Recorder;
 use breakwater_aws::authorize::{Admission, Authorizer, WithAdmission};
 use breakwater_aws::call::Principal;
+use breakwater_aws::mount::{self, BoundService};
 use breakwater_aws::operation::Service;
 use breakwater_aws::usage::{Unnoted, Usage};
 use breakwater_faults_contract::api::ApiFaults;
@@ -93,8 +94,23 @@ impl FrontBuilder {
         self
     }
 
-    pub fn mount<C: Send + Sync>(mut self, service: &'static Service<C>, context: Arc<C>) -> Self {
-        self.0.mounts.add(service.target_prefix, Arc::new(Mount::new(service, context, &self.0.metrics)));
+    pub fn mount<C: Send + Sync>(self, service: &'static Service<C>, context: Arc<C>) -> Self {
+        self.mount_bound(BoundService::new(service, context))
+    }
+
+    /// Serves what services have mounted.
+    pub fn mount_all(mut self, mounts: mount::Mounts) -> Self {
+        for (prefix, route) in mounts.routes {
+            self = self.route(prefix, route);
+        }
+        if let Some(admission) = mounts.admission {
+            self = self.admission(admission);
+        }
+        mounts.services.into_iter().fold(self, Self::mount_bound)
+    }
+
+    fn mount_bound(mut self, service: BoundService) -> Self {
+        self.0.mounts.add(service.target_prefix, Arc::new(Mount::new(service, &self.0.metrics)));
         self
     }
 

@@ -9,7 +9,7 @@ use crate::absent;
 use crate::answer::Answer;
 use crate::body::BodyError;
 use crate::connection::AnswerBody;
-use crate::mount::{Mounted, Names};
+use crate::mount::{Mount, Names};
 use crate::objects;
 use crate::upload::{self, Upload};
 use breakwater_aws::call::{Principal, RequestId};
@@ -84,7 +84,7 @@ impl Front {
     /// Handles a request for a service that has a model.
     pub(super) async fn work_modelled(
         self: &Arc<Self>,
-        mount: &Arc<dyn Mounted>,
+        mount: &Arc<Mount>,
         model: &'static Model,
         came: Came<'_>,
         upload: Option<Upload>,
@@ -125,7 +125,7 @@ impl Front {
 
     async fn call_modelled(
         self: &Arc<Self>,
-        mount: &Arc<dyn Mounted>,
+        mount: &Arc<Mount>,
         model: &'static Model,
         protocol: &'static dyn Protocol,
         came: Came<'_>,

@@ -14,7 +14,6 @@ pub use gateway::{FakeGateway, assert_response_members};
 use anyhow::Result;
 use breakwater_aws::{AwsError, Identity, Principal, RequestId, Unrecorded};
 use breakwater_faults_contract::api;
-use breakwater_faults_contract::hosts::NoController;
 use breakwater_front::{Front, FrontBuilder, Origin};
 use breakwater_meta::records::{NODES, from_stored};
 use breakwater_meta::{Mirror, Op, Txn};
@@ -77,7 +76,6 @@ impl TestNode {
             tasks: Tasks::start(store.meta.clone(), Leadership(Arc::new(move || *current.lock()))),
             gateway: gateway.clone(),
             vpcs: Arc::default(),
-            fault_controller: Arc::new(NoController),
             api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
             mounts: Mutex::default(),
         };
@@ -98,7 +96,7 @@ impl TestNode {
                 clock.clone(),
                 registry,
             );
-            std::mem::take(&mut *mounts.lock()).add_to(builder).build()
+            builder.mount_all(std::mem::take(&mut *mounts.lock())).build()
         });
         let account = self.scope.account.clone();
         let (arn, identity) = (format!("arn:aws:iam::{account}:user/test"), Identity::User("test".to_owned()));

@@ -25,6 +25,7 @@ mod tests;
 mod validation;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
+use breakwater_faults_contract::hosts::FaultController;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{
     Api, Client, Paging, Platform, ResourceKind, RoleRequest, ServiceContext, Tagging, count_operations,
@@ -90,6 +91,7 @@ pub struct Parts {
     /// The account that owns the region's hosts.
     pub first_account: AccountId,
     pub alarm_state: AlarmState,
+    pub fault_controller: Arc<dyn FaultController>,
 }
 
 pub struct Context {

@@ -5,6 +5,7 @@ use crate::prelude::*;
 use crate::tasks::{ExpireExperiments, RunExperiments, run};
 use crate::{Parts, store};
 use breakwater_faults_contract::api::{self, ApiFault};
+use breakwater_faults_contract::hosts::NoController;
 use breakwater_service_testkit::TestNode;
 use breakwater_types::AccountId;
 use std::sync::Mutex;
@@ -41,6 +42,7 @@ impl Fixture {
         let (node, alarm) = (TestNode::start().await.unwrap(), Arc::new(Mutex::new("OK")));
         let current = alarm.clone();
         let parts = Parts {
+            fault_controller: Arc::new(NoController),
             first_account: AccountId::new("444455556666").unwrap(),
             alarm_state: Box::new(move |_, _, _| Box::pin(std::future::ready(Ok(Some(*current.lock().unwrap()))))),
         };

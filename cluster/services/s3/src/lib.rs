@@ -43,7 +43,7 @@ pub use account::control_service;
 pub use context::Context;
 pub use delivery::{File, PlannedDelivery, Sender};
 pub use post::fuzz;
-pub use start::start;
+pub use start::{start, web_handler};
 pub use versions::Plan;
 
 use breakwater_aws::audit::{DataCall, Pending};

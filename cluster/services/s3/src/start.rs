@@ -4,6 +4,7 @@ use crate::notifications::{Notifier, PublishEvents};
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
 use crate::web::Web;
 use crate::{Context, SERVICE, control_service};
+use breakwater_front::WebHandler;
 use breakwater_resources::Platform;
 use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
@@ -27,7 +28,11 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Cont
     platform.tasks.spawn(PublishEvents(context.clone()));
     platform.mount(&SERVICE, &context);
     platform.mount(control_service(), &context);
-    let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
-    platform.handle_web(Arc::new(Web::new(context.clone(), verifier)));
     context
+}
+
+/// Returns the handler that serves browsers: forms, unsigned requests, CORS and websites.
+pub fn web_handler(platform: &Platform, context: Arc<Context>) -> Arc<dyn WebHandler> {
+    let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
+    Arc::new(Web::new(context, verifier))
 }

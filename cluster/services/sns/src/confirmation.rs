@@ -3,7 +3,7 @@
 
 use crate::context::{SnsArn, check_own_account};
 use crate::prelude::*;
-use breakwater_front::{Route, RouteBody};
+use breakwater_aws::mount::{Route, RouteBody};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, RangeRequest, Txn};
 use breakwater_types::Region;

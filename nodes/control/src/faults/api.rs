@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the faults that this node's front door has to apply.
 pub fn serve(platform: &Arc<Platform>, pages: &Pages) -> Arc<ApiFaults> {
-    let faults = breakwater_guard::api_faults::follow(platform.api_faults.clone());
+    let faults = breakwater_topology::api_faults::follow(platform.api_faults.clone());
     let (listed, clock) = (faults.clone(), platform.clock.clone());
     pages.action(api::LIST_PATH, move |_| std::future::ready(Ok(json!(listed.active(clock.unix_ms())))));
     let (adding, removing) = (platform.clone(), platform.clone());

@@ -73,7 +73,6 @@ impl Base {
             tasks,
             gateway: gateway.clone(),
             vpcs: Default::default(),
-            fault_controller: controller.clone(),
             api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
             mounts: Default::default(),
         });

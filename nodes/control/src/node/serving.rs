@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use breakwater_audit::{AuditMetrics, SpoolMetrics};
 use breakwater_blobs::BlobMetrics;
 use breakwater_console::{self as console, Console};
-use breakwater_front::{Front, FrontBuilder, Server};
+use breakwater_front::{Front, FrontBuilder, Server, WebHandler};
 use breakwater_guard::GuardMetrics;
 use breakwater_meta::MirrorMetrics;
 use breakwater_metrics_store::SeriesMetrics;
@@ -72,6 +72,7 @@ pub async fn open_front(
     base: &Base,
     identities: &Identities,
     observer: Arc<Observer>,
+    web: Arc<dyn WebHandler>,
     pages: &Pages,
 ) -> Result<(Server, Arc<Front>)> {
     let (common, platform) = (&settings.common, &base.platform);
@@ -99,9 +100,10 @@ pub async fn open_front(
         let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
             .ready(move || ready.is_ready())
             .faults(api_faults)
+            .web(web)
             .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), minute, identities.usages.clone())))
             .route(console::PATH, console.route());
-        built = Some(std::mem::take(&mut *platform.mounts.lock()).add_to(builder).build());
+        built = Some(builder.mount_all(std::mem::take(&mut *platform.mounts.lock())).build());
     });
     let front = built.context("the front door was not built")?;
     console.behind(&front);

@@ -4,7 +4,7 @@
 use super::inbox::{self, Inbox, Signal, handles_prefix};
 use crate::prelude::*;
 use crate::record::receipts_prefix;
-use breakwater_front::{Route, RouteBody};
+use breakwater_aws::mount::{Route, RouteBody};
 use breakwater_templates::text;
 use breakwater_types::{AccountId, Region, Scope};
 use futures::future::BoxFuture;

@@ -9,12 +9,12 @@ use breakwater_resources::zones;
 
 /// None if the controller's latest report doesn't have the fault.
 fn state(run: &ActionRun<'_>) -> Option<FaultState> {
-    let (report, id) = (run.ctx.platform.fault_controller.report()?, run.id());
+    let (report, id) = (run.ctx.parts.fault_controller.report()?, run.id());
     report.faults.iter().find(|fault| fault.id == id).map(|fault| fault.state.clone())
 }
 
 async fn send(run: &ActionRun<'_>, order: Order) -> Result<(), AwsError> {
-    run.ctx.platform.fault_controller.send(order).await.map(drop).map_err(|e| match e {
+    run.ctx.parts.fault_controller.send(order).await.map(drop).map_err(|e| match e {
         OrderError::Refused(reason) => failed(reason),
         OrderError::Unreachable => controller_unreachable(),
     })

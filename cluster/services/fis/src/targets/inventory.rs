@@ -63,7 +63,7 @@ impl Context {
         if scope.account != self.parts.first_account {
             return Err(AwsError::access_denied("Only the region's first account can target hosts and zones."));
         }
-        let report = self.platform.fault_controller.report().ok_or_else(controller_unreachable)?;
+        let report = self.parts.fault_controller.report().ok_or_else(controller_unreachable)?;
         Ok(report.hosts.iter().filter(|host| !host.kind.starts_with("edge")).cloned().collect())
     }
 }

@@ -4,7 +4,7 @@ use super::{PeerRequest, REGION_HEADER, SECRET_HEADER, encode, is_refusal, not_a
 use crate::prelude::*;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use breakwater_aws::audit::Tls;
-use breakwater_front::{Route, RouteBody};
+use breakwater_aws::mount::{Route, RouteBody};
 use breakwater_meta::records::from_message;
 use breakwater_types::Region;
 use bytes::Bytes;

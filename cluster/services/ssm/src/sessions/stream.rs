@@ -3,9 +3,9 @@
 use super::record::{Session, active_key, archive};
 use super::{CALL_TIMEOUT, call_host, close, require_running};
 use crate::prelude::*;
+use breakwater_aws::mount::{Route, RouteBody};
 use breakwater_commands_contract::Failure;
 use breakwater_commands_contract::sessions::{CHUNK_BYTES_MAX, SessionAction, SessionReply};
-use breakwater_front::{Route, RouteBody};
 use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Blob, Versioned};
