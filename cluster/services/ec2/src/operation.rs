@@ -8,6 +8,7 @@ use crate::client_tokens::ClientToken;
 use crate::context::Context;
 use crate::errors::{invalid_combination, invalid_value, unauthorized};
 use crate::filters::{Filter, FilterPaths, Filters};
+use crate::instances::profiles;
 use crate::kinds::Kind;
 use crate::store::Store;
 use crate::{API, networks, tags};
@@ -481,9 +482,13 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
         let store = read_account(ctx, call).await?;
         match T::expand(&store, &mut prepared.request, &prepared.members) {
             Ok(None) => {}
-            Ok(Some(members)) => prepared.common = CommonMembers::deserialize(members).map_err(AwsError::internal)?,
+            Ok(Some(members)) => {
+                prepared.common = CommonMembers::deserialize(&members).map_err(AwsError::internal)?;
+                prepared.members = members;
+            }
             Err(error) => prepared.error = Some(error),
         }
+        profiles::await_latest(ctx, call, &prepared.members).await?;
         let targets = T::targets(&store, &prepared.request)?;
         if prepared.common.dry_run && prepared.error.is_none() {
             prepared.error = T::check_dry_run(&store, &prepared.request).err();

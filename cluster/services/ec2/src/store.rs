@@ -197,7 +197,7 @@ fn decode<R: Resource>(value: &[u8]) -> Result<R, AwsError> {
     from_stored(value).map_err(AwsError::internal)
 }
 
-fn store_error(error: MetaError) -> AwsError {
+pub fn store_error(error: MetaError) -> AwsError {
     match error {
         MetaError::NotApplied(reason) => AwsError::unavailable(reason),
         MetaError::Unknown(reason) | MetaError::Invalid(reason) => AwsError::internal(reason),

@@ -12,7 +12,7 @@ mod launch;
 mod launch_request;
 mod lifecycle;
 mod metadata;
-mod profiles;
+pub(crate) mod profiles;
 mod record;
 mod reports;
 mod status;

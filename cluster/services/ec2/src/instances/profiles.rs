@@ -2,11 +2,12 @@
 
 use super::given;
 use super::record::{self, InstanceDetails, modifiable};
+use crate::context::Context;
 use crate::errors::{invalid_value, missing};
 use crate::operation::{Ec2Operation, Invocation, Target};
-use crate::store::Store;
+use crate::store::{Store, store_error};
 use crate::{ec2_operation, kinds};
-use breakwater_aws::{Arn, AwsError};
+use breakwater_aws::{Arn, AwsError, Call};
 use breakwater_compute_contract::instances::{Instance, ProfileAssociation};
 use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
 use serde::Deserialize;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use std::sync::OnceLock;
 
 pub const PASS_ROLE: &str = "iam:PassRole";
+const NAME_LENGTH_MAX: usize = 128;
 const CONDITION_KEYS: &[&str] = &[
     "ec2:AvailabilityZone",
     "ec2:InstanceID",
@@ -62,6 +64,21 @@ pub struct ProfileSpecification {
 fn iam_record<T: DeserializeOwned>(store: &Store<'_>, kind: Kind, name: &str) -> Result<Option<T>, AwsError> {
     let entry = store.context().parts.iam.get(&records::key(&store.scope.account, kind, name));
     entry.map(|entry| records::read(&entry.value).map_err(AwsError::internal)).transpose()
+}
+
+/// Waits until this node's mirror of IAM has the latest change of the profile that a request names. Another node may have
+/// made that change just now.
+pub async fn await_latest(ctx: &Context, call: &Call, request: &Value) -> Result<(), AwsError> {
+    let member = |name: &str| request["IamInstanceProfile"][name].as_str().filter(|text| !text.is_empty());
+    let name = member("Name").or_else(|| member("Arn")?.rsplit('/').next());
+    let Some(name) = name.filter(|name| name.len() <= NAME_LENGTH_MAX) else { return Ok(()) };
+    let key = records::key(&call.scope.account, Kind::InstanceProfile, name);
+    if let Some(entry) = ctx.platform.meta.get(&key, call.deadline).await.map_err(store_error)?
+        && !ctx.parts.iam.wait_for(entry.mod_revision, call.deadline).await
+    {
+        return Err(AwsError::unavailable("the mirror of IAM's records is behind"));
+    }
+    Ok(())
 }
 
 impl ProfileSpecification {
