@@ -8,7 +8,7 @@ use breakwater_consensus::Groups;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord};
 use breakwater_dynamodb::tables::{self, PartitionRecord, TableRecord, TableStatus};
 use breakwater_meta::records::{LEADERS, LeaderRecord, from_stored, leader_key};
-use breakwater_meta::{Entry, Mirror, prefix_end};
+use breakwater_meta::{Entry, Mirror};
 use breakwater_resources::ResourceKind;
 use breakwater_sql_contract::DatabaseRecord;
 use breakwater_types::{GroupId, NodeName, Scope};
@@ -80,21 +80,9 @@ impl Sources {
         own.into_iter().cloned().chain(self.leaders()).collect()
     }
 
-    /// Jumps from account to account, past the many records of other services.
-    fn table_entries(&self) -> Vec<Arc<Entry>> {
-        let (mirror, mut start, mut entries) = (&self.tables.tables, tables::ALL.to_vec(), Vec::new());
-        while let Some(key) = mirror.next_key(&start) {
-            let scope = scope_of(&key);
-            entries.extend(scope.iter().flat_map(|scope| mirror.scan_prefix(&tables::prefix(scope))));
-            let after_scope = scope.map(|scope| prefix_end(format!("{}/", scope.key_prefix()).as_bytes()));
-            start = after_scope.unwrap_or_default().max([&key[..], &[0]].concat());
-        }
-        entries
-    }
-
     pub(crate) fn entries(&self) -> Entries {
         Entries {
-            tables: self.table_entries(),
+            tables: tables::entries(&self.tables.tables),
             leaders: self.leaders().map(|mirror| mirror.scan_prefix(LEADERS)).unwrap_or_default(),
             databases: self.databases.scan_prefix(breakwater_sql_contract::PREFIX),
             caches: self.caches.scan_prefix(CACHES),

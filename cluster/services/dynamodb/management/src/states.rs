@@ -27,7 +27,7 @@ pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
     loop {
         let mut pause = POLL_INTERVAL;
         if acts() {
-            for entry in context.tables.scan_prefix(tables::ALL).iter().filter(|entry| tables::is_key(&entry.key)) {
+            for entry in &tables::entries(&context.tables) {
                 let Ok(table) = TableRecord::from_stored(&entry.value) else { continue };
                 if table.global_indexes.iter().any(|index| index.status != TableStatus::Active) {
                     pause = BACKFILL_POLL_INTERVAL;

@@ -86,9 +86,8 @@ impl Context {
 
     /// All tables of all accounts as the mirror has them, each with its revision.
     pub fn all_tables(&self) -> Vec<(u64, Arc<TableRecord>)> {
-        let all = self.tables.scan_prefix(tables::ALL);
-        let known = all.iter().filter(|entry| tables::is_key(&entry.key));
-        known.filter_map(|e| Some((e.mod_revision, self.decode(&e.key, e.mod_revision, &e.value)?))).collect()
+        let all = tables::entries(&self.tables);
+        all.iter().filter_map(|e| Some((e.mod_revision, self.decode(&e.key, e.mod_revision, &e.value)?))).collect()
     }
 
     /// The tags of the table that an ARN names, also as part of it, as this node has heard of them.

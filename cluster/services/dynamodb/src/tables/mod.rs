@@ -13,7 +13,10 @@ pub use record::{
     TableRecord, TableStatus,
 };
 
+use breakwater_meta::{Entry, Mirror, prefix_end};
+use breakwater_resources::vpcs::scope_of;
 use breakwater_types::{AccountId, GroupId, Scope};
+use std::sync::Arc;
 
 /// Counts groups of partitions; its value is the next free number.
 pub const NEXT_GROUP: &[u8] = b"cluster/next-group";
@@ -40,6 +43,19 @@ pub fn prefix(scope: &Scope) -> Vec<u8> {
 
 pub fn key(scope: &Scope, name: &str) -> Vec<u8> {
     [prefix(scope), name.as_bytes().to_vec()].concat()
+}
+
+/// Returns the tables in a mirror of [`ALL`]. It jumps from account to account, past the many records of other services.
+pub fn entries(mirror: &Mirror) -> Vec<Arc<Entry>> {
+    let mut entries = Vec::new();
+    let mut start = ALL.to_vec();
+    while let Some(key) = mirror.next_key(&start) {
+        let scope = scope_of(&key);
+        entries.extend(scope.iter().flat_map(|scope| mirror.scan_prefix(&prefix(scope))));
+        let after_scope = scope.map(|scope| prefix_end(format!("{}/", scope.key_prefix()).as_bytes()));
+        start = after_scope.unwrap_or_default().max([&key[..], &[0]].concat());
+    }
+    entries
 }
 
 /// Whether it is a table's key in the control store.
