@@ -7,8 +7,9 @@ import psycopg
 import pytest
 import redis
 from calls import until
-from identities import allow
-from own_region import HERE, OwnRegion
+from ec2_volumes import temporary_account
+from identities import ONCE, allow
+from own_region import HERE
 from stack_drift import assert_in_sync
 from stack_groups import BEANSTALK, SCALING, SCALING_DESCRIPTION_CALLS
 from stack_networks import NETWORK, SERVER
@@ -179,15 +180,15 @@ def test_every_type_has_a_case():
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 
 
-class Region:
-    """Clients of a region of its own: an account has only one recorder, and here CloudTrail sees no other stack."""
+class Account:
+    """Clients of a new account: it has only one recorder, and here CloudTrail sees no other stack."""
 
-    def __init__(self, own):
-        self.own, self.clients, self.marks = own, {}, 0
+    def __init__(self, session):
+        self.session, self.clients, self.marks = session, {}, 0
 
     def client(self, service, **_):
         if service not in self.clients:
-            self.clients[service] = self.own.client(service)
+            self.clients[service] = self.session.client(service, config=ONCE)
         return self.clients[service]
 
     def changes(self):
@@ -206,16 +207,14 @@ class Region:
 
 
 @pytest.fixture
-def region():
-    own = OwnRegion()
-    own.up()
-    yield Region(own)
-    own.remove()
+def own_account():
+    with temporary_account() as session:
+        yield Account(session)
 
 
 @pytest.mark.no_retry
-def test_defaults_quotes_and_descriptions_change_nothing_else(region):
-    stack, client = Stack(region), region.client
+def test_defaults_quotes_and_descriptions_change_nothing_else(own_account):
+    stack, client = Stack(own_account), own_account.client
     resources = {logical: one for logical, (one, _) in RESOURCES.items()}
     parameters = {"Subscriber": {"Type": "String", "Default": Subscriber().url("/orders")}}
     assert stack.create({"Parameters": parameters, "Resources": resources}) == "CREATE_COMPLETE", stack.reasons()
@@ -242,13 +241,13 @@ def test_defaults_quotes_and_descriptions_change_nothing_else(region):
     client("rds").modify_db_instance(DBInstanceIdentifier=ids["Database"], MasterUserPassword=PASSWORD)
     until(lambda: query("CREATE TABLE orders AS SELECT 1"), bool, TIMEOUT_S)
     encrypted = client("kms").encrypt(KeyId="alias/shop", Plaintext=b"data")["CiphertextBlob"]
-    before = region.changes()
+    before = own_account.changes()
     assert {"CreateKey", "CreateDBInstance", "PutBucketPolicy"} <= set(before.values())
 
     def calls_of_update():
         assert stack.update({"Parameters": parameters, "Resources": resources}) == "UPDATE_COMPLETE", stack.reasons()
         assert stack.ids() == ids
-        new = {event: call for event, call in region.changes().items() if event not in before}
+        new = {event: call for event, call in own_account.changes().items() if event not in before}
         before.update(new)
         return sorted(new.values())
 
