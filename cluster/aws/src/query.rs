@@ -219,13 +219,13 @@ fn content(value: &Value, out: &mut String) {
 }
 
 /// The element around an operation's output, by the service's model. The SDK for Go needs it even around an empty output.
-fn result_wrapper(service: &str, operation: &str) -> Option<&'static str> {
-    Model::of(service)?.operation(operation)?.result_wrapper()
+fn result_wrapper<'m>(model: Option<&'m Model>, operation: &str) -> Option<&'m str> {
+    model?.operation(operation)?.result_wrapper()
 }
 
 /// An operation's answer, as its JSON.
 pub fn answer(
-    service: &str,
+    model: Option<&Model>,
     operation: &str,
     namespace: &str,
     request_id: &str,
@@ -233,7 +233,7 @@ pub fn answer(
 ) -> Result<String, AwsError> {
     let value: Value = serde_json::from_slice(json).map_err(AwsError::internal)?;
     let mut out = format!("<{operation}Response xmlns=\"{namespace}\">\n");
-    if let Some(wrapper) = result_wrapper(service, operation) {
+    if let Some(wrapper) = result_wrapper(model, operation) {
         element(wrapper, &value, &mut out);
     }
     let _ = write!(
@@ -338,7 +338,8 @@ mod tests {
     fn answers_become_xml() {
         let json = json!({"User": {"UserName": "a<b&\u{1}", "Tags": [{"Key": "k"}], "Path": null, "Age": 3, "On": true},
             "Summary": {"#entries": {"Users": 1}}, "None": []});
-        let xml = answer("iam", "GetUser", "urn:x", "id-1", json.to_string().as_bytes()).unwrap();
+        let xml =
+            answer(breakwater_models::get("iam"), "GetUser", "urn:x", "id-1", json.to_string().as_bytes()).unwrap();
         assert_eq!(
             xml,
             "<GetUserResponse xmlns=\"urn:x\">\n<GetUserResult><User><UserName>a&lt;b&amp;\u{FFFD}</UserName><Tags><member>\
@@ -346,10 +347,12 @@ mod tests {
              </entry></Summary><None></None></GetUserResult>\n<ResponseMetadata><RequestId>id-1</RequestId>\
              </ResponseMetadata>\n</GetUserResponse>\n"
         );
-        assert!(!answer("iam", "DeleteUser", "urn:x", "i", b"{}").unwrap().contains("Result"));
+        assert!(!answer(breakwater_models::get("iam"), "DeleteUser", "urn:x", "i", b"{}").unwrap().contains("Result"));
         // Terraform's SDK fails without it.
         assert!(
-            answer("iam", "UpdateRole", "urn:x", "i", b"{}").unwrap().contains("<UpdateRoleResult></UpdateRoleResult>")
+            answer(breakwater_models::get("iam"), "UpdateRole", "urn:x", "i", b"{}")
+                .unwrap()
+                .contains("<UpdateRoleResult></UpdateRoleResult>")
         );
     }
 

@@ -94,8 +94,12 @@ pub fn done(
 ) -> Result<Answer, AwsError> {
     let body = match format {
         Format::Json(_) => json.into(),
-        Format::Xml => query::answer(service, operation, model, request_id.as_str(), &json)?.into(),
-        Format::QueryJson => query::json::answer(service, operation, request_id.as_str(), &json)?.into(),
+        Format::Xml => {
+            query::answer(breakwater_models::get(service), operation, model, request_id.as_str(), &json)?.into()
+        }
+        Format::QueryJson => {
+            query::json::answer(breakwater_models::get(service), operation, request_id.as_str(), &json)?.into()
+        }
     };
     Ok(Answer::Body { content_type: format.content_type(), status: StatusCode::OK, body })
 }

@@ -47,7 +47,7 @@ impl Mount {
         }
         let model = match service.protocol {
             Protocol::Model(name) => {
-                let model = Model::of(name);
+                let model = breakwater_models::get(name);
                 assert!(model.is_some(), "there is no model of {name}");
                 model
             }

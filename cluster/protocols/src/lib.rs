@@ -5,12 +5,12 @@
 //! Invariants: client input never causes a panic, and costs time and memory linear in its length within [`limits`]; a
 //! response that doesn't match the model is never sent; values of secret members never appear in a message.
 //!
-//! Start reading at [`Model::of`] and [`Protocol`]. The models are written by `scripts/models`.
+//! Start reading at [`Model`] and [`Protocol`]. `breakwater-models` has AWS's models.
 //!
 //! ```
-//! use breakwater_protocols::{Model, Request, Side};
+//! use breakwater_protocols::{Request, Side};
 //! # use http::header::CONTENT_TYPE;
-//! let model = Model::of("rds").unwrap();
+//! let model = breakwater_models::get("rds").unwrap();
 //! let (parts, body) = http::Request::post("/")
 //!     .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
 //!     .body("Action=DeleteDBInstance&Version=2014-10-31&DBInstanceIdentifier=db1&SkipFinalSnapshot=true")
@@ -41,7 +41,6 @@ mod query;
 mod rest;
 mod scalar;
 mod secrets;
-mod services;
 mod timestamp;
 mod xml;
 

@@ -198,8 +198,6 @@ fn literal(first: u32, chars: &mut Peekable<Chars<'_>>, out: &mut String) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Model;
-    use std::collections::BTreeSet;
 
     fn pattern(text: &str) -> Pattern {
         Pattern::new(text.into())
@@ -230,29 +228,5 @@ mod tests {
                 assert!(!pattern.matches(other), "{text} doesn't match {other:?}");
             }
         }
-    }
-
-    #[test]
-    fn patterns_that_are_not_checked() {
-        let patterns = Model::services().filter_map(Model::of).flat_map(|model| model.shapes());
-        let patterns: Vec<_> = patterns.filter_map(|shape| shape.pattern.as_ref()).collect();
-        assert!(patterns.len() > 300, "{}", patterns.len());
-        let unsupported = patterns.into_iter().filter(|pattern| !pattern.is_supported()).map(Pattern::as_str);
-        let expected = [
-            // Names without two hyphens in a row, of two services.
-            r"^[a-z0-9]([a-z0-9]|-(?!-)){1,61}[a-z0-9]$",
-            r"[A-Za-z](?!.*--)[0-9A-Za-z-]*[^-]|^default(?!.*--)(?!.*\.\.)[0-9A-Za-z-.]*[^-]",
-            // ISO 8601 in all its forms.
-            concat!(
-                r"^([\-]?\d{4}(?!\d{2}\b))((-?)((0[1-9]|1[0-2])(\3([12]\d|0[1-9]|3[01]))?|W([0-4]\d|5[0-2])(-?[1-7])?|",
-                r"(00[1-9]|0[1-9]\d|[12]\d{2}|3([0-5]\d|6[1-6])))([T\s]((([01]\d|2[0-3])((:?)[0-5]\d)?|24\:?00)",
-                r"([\.,]\d(?!:))?)?(\17[0-5]\d([\.,]\d)?)?([zZ]|([\-])([01]\d|2[0-3]):?([0-5]\d)?)?)?)?$",
-            ),
-            // The ARN of SQL Server's credentials, in an operation of EC2 that the region lacks.
-            r"^(?=.{20,2048}$)arn:aws[a-z-]*:secretsmanager:[a-z0-9-]+:\d{12}:secret:[a-zA-Z0-9/_+=.@-]+",
-            // Too large when compiled; its shape bounds the length as well.
-            r"^.{1,100000}$",
-        ];
-        assert_eq!(unsupported.collect::<BTreeSet<_>>(), BTreeSet::from(expected));
     }
 }

@@ -4,64 +4,6 @@ use crate::limits::DEPTH_MAX;
 use crate::model::{Kind, Member, Model, Operation, Shape};
 use serde_json::Value;
 
-/// Secrets that AWS's model doesn't mark as sensitive, as `Shape.Member`, or `Shape.Key` for a map.
-pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
-    match service {
-        "iam" => &[
-            "EnableMFADeviceRequest.AuthenticationCode1",
-            "EnableMFADeviceRequest.AuthenticationCode2",
-            "ResyncMFADeviceRequest.AuthenticationCode1",
-            "ResyncMFADeviceRequest.AuthenticationCode2",
-        ],
-        "sts" => &[
-            "AssumeRoleRequest.TokenCode",
-            "Credentials.SessionToken",
-            "GetSessionTokenRequest.TokenCode",
-            "ProvidedContext.ContextAssertion",
-        ],
-        "sns" => &[
-            "ConfirmSubscriptionInput.Token",
-            "CreatePlatformEndpointInput.Token",
-            "MapStringToString.PlatformCredential",
-            "MapStringToString.Token",
-            "VerifySMSSandboxPhoneNumberInput.OneTimePassword",
-        ],
-        // NoEcho parameters are indistinguishable from others here, and templates may contain passwords.
-        "cloudformation" => &[
-            "CreateChangeSetInput.TemplateBody",
-            "CreateStackInput.TemplateBody",
-            "Parameter.ParameterValue",
-            "RecordHandlerProgressInput.BearerToken",
-            "UpdateStackInput.TemplateBody",
-        ],
-        // User data often contains passwords, and the console shows what it prints.
-        "ec2" => {
-            &["GetConsoleOutputResult.Output", "InstanceAttribute.UserData", "ModifyInstanceAttributeRequest.UserData"]
-        }
-        "autoscaling" => &["CreateLaunchConfigurationType.UserData", "LaunchConfiguration.UserData"],
-        "elbv2" => &["AuthenticateOidcActionConfig.ClientSecret"],
-        // Environment variables and the database's password.
-        "elasticbeanstalk" => &["ConfigurationOptionSetting.Value"],
-        "elasticache" => &[
-            "AuthenticationMode.Passwords",
-            "CreateCacheClusterMessage.AuthToken",
-            "CreateReplicationGroupMessage.AuthToken",
-            "CreateUserMessage.Passwords",
-            "ModifyCacheClusterMessage.AuthToken",
-            "ModifyReplicationGroupMessage.AuthToken",
-            "ModifyUserMessage.Passwords",
-        ],
-        "ssm" => &[
-            "CreateActivationResult.ActivationCode",
-            "ResumeSessionResponse.TokenValue",
-            // A runbook may pass a decrypted parameter on to another.
-            "StartAutomationExecutionRequest.Parameters",
-            "StartSessionResponse.TokenValue",
-        ],
-        _ => &[],
-    }
-}
-
 /// Selects an operation's input or output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
@@ -116,31 +58,5 @@ fn without_secrets(model: &Model, shape: &Shape, value: Value) -> Value {
         (Kind::Structure(_) | Kind::List(_) | Kind::Map { .. }, _) => Value::Null,
         (_, Value::Array(_) | Value::Object(_)) if !matches!(shape.kind, Kind::Document) => Value::Null,
         (_, scalar) => scalar,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_list_has_what_the_models_have_and_do_not_mark() {
-        for service in Model::services() {
-            let model = Model::of(service).unwrap();
-            for (shape, name) in unmarked(service).iter().map(|secret| secret.split_once('.').unwrap()) {
-                let shape = model.shape_named(shape).unwrap_or_else(|| panic!("{service} has no {shape}"));
-                if let Some(structure) = shape.structure() {
-                    let member = structure.member(name).unwrap_or_else(|| panic!("{} has no {name}", shape.name));
-                    assert!(member.secret);
-                    let plain =
-                        Model::parse(&std::fs::read_to_string(format!("models/{service}.json")).unwrap()).unwrap();
-                    let plain =
-                        plain.shape_named(&shape.name).unwrap().structure().unwrap().member(name).unwrap().secret;
-                    assert!(!plain, "the model marks {}.{name}", shape.name);
-                } else {
-                    assert!(matches!(shape.kind, Kind::Map { .. }), "{}", shape.name);
-                }
-            }
-        }
     }
 }

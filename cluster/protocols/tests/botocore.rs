@@ -251,8 +251,8 @@ fn errors_are_those_that_the_client_knows() {
 #[test]
 fn every_operation_of_every_service() {
     let Some(mut peer) = Peer::start() else { return };
-    for service in Model::services() {
-        let model = Model::of(service).unwrap();
+    for service in breakwater_models::names() {
+        let model = breakwater_models::get(service).unwrap();
         let path = folder().join(format!("models/{service}.json"));
         for protocol in &model.metadata().protocols {
             let wire = Wire { path: &path, model, protocol };

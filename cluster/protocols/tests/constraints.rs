@@ -1,10 +1,10 @@
 //! Constraint checks must produce AWS's messages.
 
-use breakwater_protocols::{Model, WireError};
+use breakwater_protocols::WireError;
 use serde_json::{Value, json};
 
 fn refused(service: &str, operation: &str, input: &Value) -> String {
-    let operation = Model::of(service).unwrap().operation(operation).unwrap();
+    let operation = breakwater_models::get(service).unwrap().operation(operation).unwrap();
     operation.check(input).map_or_else(|violations| violations.to_string(), |()| "nothing".to_owned())
 }
 
@@ -164,7 +164,7 @@ fn messages_are_bounded_and_so_is_the_time() {
 
 #[test]
 fn violations_are_an_error_that_clients_know() {
-    let operation = Model::of("kms").unwrap().operation("DescribeKey").unwrap();
+    let operation = breakwater_models::get("kms").unwrap().operation("DescribeKey").unwrap();
     let error = WireError::from(operation.check(&json!({})).unwrap_err());
     assert_eq!((&*error.code, error.status), ("ValidationException", 400));
 }

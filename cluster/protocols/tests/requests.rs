@@ -1,6 +1,6 @@
 //! Decoding of requests in each protocol, and the errors for malformed ones.
 
-use breakwater_protocols::{Model, Protocol, Request, WireError};
+use breakwater_protocols::{Protocol, Request, WireError};
 use http::request::{Builder, Parts};
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ fn form() -> Parts {
 }
 
 fn read(service: &str, parts: &Parts, body: &[u8]) -> Result<(String, Value), WireError> {
-    let model = Model::of(service).unwrap();
+    let model = breakwater_models::get(service).unwrap();
     let request = Request { parts, body };
     let protocol = model.protocol(&request).expect("the service has it");
     let operation = protocol.operation(model, &request)?;
@@ -31,7 +31,7 @@ fn refused(service: &str, parts: &Parts, body: &[u8]) -> (String, String, u16) {
 
 #[test]
 fn cloudwatch_accepts_three_protocols() {
-    let model = Model::of("cloudwatch").unwrap();
+    let model = breakwater_models::get("cloudwatch").unwrap();
     let cbor = parts(
         http::Request::post("/service/GraniteServiceVersion20100801/operation/DescribeAlarms")
             .header("smithy-protocol", "rpc-v2-cbor"),
@@ -70,7 +70,7 @@ fn presigned_forms_are_read_without_their_signature() {
     let query = "/?Action=GetCallerIdentity&Version=2011-06-15&X-Amz-Signature=abc&X-Amz-Date=1";
     let signed = parts(http::Request::get(query).header("Accept", "application/json, text/xml;q=0.5"));
     assert_eq!(read("sts", &signed, b"").unwrap(), ("GetCallerIdentity".to_owned(), json!({})));
-    let model = Model::of("sts").unwrap();
+    let model = breakwater_models::get("sts").unwrap();
     let protocol = model.protocol(&Request { parts: &signed, body: b"" }).unwrap();
     let operation = model.operation("GetCallerIdentity").unwrap();
     let response = protocol.write(operation, &json!({"Account": "1"}), "id").unwrap();
@@ -204,7 +204,7 @@ fn an_output_that_does_not_match_the_model_is_not_sent() {
         ("rds", "DescribeDBInstances", json!({"DBInstances": [{"AllocatedStorage": "20"}]})),
         ("rds", "DescribeDBInstances", json!([])),
     ] {
-        let model = Model::of(service).unwrap();
+        let model = breakwater_models::get(service).unwrap();
         let protocol: &dyn Protocol = match service {
             "kms" => &breakwater_protocols::AwsJson::V1_1,
             _ => &breakwater_protocols::Query::XML,

@@ -1,6 +1,6 @@
 //! Exact response bytes, for clients that are stricter than botocore.
 
-use breakwater_protocols::{AwsJson, Ec2Query, Model, Protocol, Query, Response, RpcV2Cbor, WireError};
+use breakwater_protocols::{AwsJson, Ec2Query, Protocol, Query, Response, RpcV2Cbor, WireError};
 use serde_json::json;
 
 fn text(response: &Response) -> &str {
@@ -9,7 +9,7 @@ fn text(response: &Response) -> &str {
 
 #[test]
 fn xml_has_results_as_the_model_does() {
-    let iam = Model::of("iam").unwrap();
+    let iam = breakwater_models::get("iam").unwrap();
     let write = |operation, output| {
         let operation = iam.operation(operation).unwrap();
         text(&Query::XML.write(operation, &output, "id-1").unwrap()).to_owned()
@@ -31,7 +31,7 @@ fn xml_has_results_as_the_model_does() {
     let summary = write("GetAccountSummary", json!({"SummaryMap": {"Users": 1}}));
     assert!(summary.contains("<SummaryMap><entry><key>Users</key><value>1</value></entry></SummaryMap>"), "{summary}");
     // The Go SDK drops elements with another name.
-    let rds = Model::of("rds").unwrap().operation("DescribeDBInstances").unwrap();
+    let rds = breakwater_models::get("rds").unwrap().operation("DescribeDBInstances").unwrap();
     let output = json!({"DBInstances": [{"VpcSecurityGroups": [{"Status": "active"}], "TagList": [{"Key": "k"}]}]});
     let response = Query::XML.write(rds, &output, "id").unwrap();
     let expected = "<DBInstances><DBInstance><VpcSecurityGroups><VpcSecurityGroupMembership><Status>active</Status>\
@@ -41,7 +41,7 @@ fn xml_has_results_as_the_model_does() {
 
 #[test]
 fn errors_are_written_as_at_aws() {
-    let dynamodb = Model::of("dynamodb").unwrap();
+    let dynamodb = breakwater_models::get("dynamodb").unwrap();
     let json = |error: &WireError| text(&AwsJson::V1_0.write_error(dynamodb, error, "id")).to_owned();
     assert_eq!(
         json(&dynamodb.error("ResourceNotFoundException", "Requested resource not found")),
@@ -55,7 +55,7 @@ fn errors_are_written_as_at_aws() {
         json(&WireError::validation("x")),
         r#"{"__type":"com.amazon.coral.validate#ValidationException","message":"x"}"#
     );
-    let iam = Model::of("iam").unwrap();
+    let iam = breakwater_models::get("iam").unwrap();
     let xml = Query::XML.write_error(iam, &iam.error("NoSuchEntityException", "No <user>"), "id");
     assert_eq!(xml.status(), 404);
     assert!(
@@ -68,7 +68,7 @@ fn errors_are_written_as_at_aws() {
 /// CloudWatch clients use the Query code in the header. The Go SDK compares the full type and reads only `message`.
 #[test]
 fn cloudwatchs_errors_have_both_codes() {
-    let model = Model::of("cloudwatch").unwrap();
+    let model = breakwater_models::get("cloudwatch").unwrap();
     let error = model.error("DashboardNotFoundError", "No dashboard");
     for protocol in [&RpcV2Cbor as &dyn Protocol, &AwsJson::V1_0] {
         let response = protocol.write_error(model, &error, "id");

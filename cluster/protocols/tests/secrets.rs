@@ -1,10 +1,10 @@
 //! Secret members must not reach audit events.
 
-use breakwater_protocols::{Kind, Model, Side};
+use breakwater_protocols::{Kind, Side};
 use serde_json::{Value, json};
 
 fn redacted(service: &str, operation: &str, side: Side, value: Value) -> Value {
-    Model::of(service).unwrap().operation(operation).unwrap().without_secrets(side, value)
+    breakwater_models::get(service).unwrap().operation(operation).unwrap().without_secrets(side, value)
 }
 
 #[test]
@@ -118,8 +118,8 @@ fn secrets_are_redacted() {
 fn members_with_secret_names_are_secret() {
     let sounds = ["password", "secret", "privatekey", "passphrase", "authtoken", "credential", "plaintext"];
     let mut plain = Vec::new();
-    for service in Model::services() {
-        let model = Model::of(service).unwrap();
+    for service in breakwater_models::names() {
+        let model = breakwater_models::get(service).unwrap();
         for shape in model.shapes() {
             let Some(structure) = shape.structure() else { continue };
             for member in structure.members.iter().filter(|member| !member.secret) {

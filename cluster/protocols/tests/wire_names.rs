@@ -1,10 +1,10 @@
 //! Names in XML responses that botocore ignores and other SDKs check.
 
-use breakwater_protocols::{Model, Protocol, Query, RestXml};
+use breakwater_protocols::{Protocol, Query, RestXml};
 use serde_json::{Value, json};
 
 fn body(protocol: &dyn Protocol, service: &str, operation: &str, output: &Value) -> String {
-    let operation = Model::of(service).unwrap().operation(operation).unwrap();
+    let operation = breakwater_models::get(service).unwrap().operation(operation).unwrap();
     String::from_utf8(protocol.write(operation, output, "id").unwrap().into_body()).unwrap()
 }
 
@@ -26,8 +26,8 @@ fn s3_responses_have_their_root_element_and_namespace() {
 
 #[test]
 fn every_query_response_has_its_namespace_and_wrapper() {
-    for service in Model::services() {
-        let model = Model::of(service).unwrap();
+    for service in breakwater_models::names() {
+        let model = breakwater_models::get(service).unwrap();
         if !model.metadata().protocols.iter().any(|protocol| protocol == "query") {
             continue;
         }

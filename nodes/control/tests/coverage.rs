@@ -1,6 +1,8 @@
 //! Tests that are derived from the list of services. `scripts/coverage` writes `tests/coverage.md` with the first.
 
+use breakwater_aws::coverage::Covered;
 use breakwater_control::all_services;
+use breakwater_protocols::Model;
 use std::path::PathBuf;
 
 const HEAD: &str = "# What each service can do
@@ -19,10 +21,14 @@ const HEAD: &str = "# What each service can do
 
 ";
 
+fn model_of(service: &dyn Covered) -> &'static Model {
+    breakwater_models::get(service.model_name()).unwrap_or_else(|| panic!("{} has no model", service.name()))
+}
+
 #[test]
 fn the_coverage_table_is_up_to_date() {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/coverage.md");
-    let tables: Vec<String> = all_services().into_iter().map(|service| service.table()).collect();
+    let tables: Vec<String> = all_services().into_iter().map(|service| service.table(model_of(service))).collect();
     let current = format!("{HEAD}{}", tables.join("\n"));
     if std::env::var_os("BREAKWATER_WRITE_COVERAGE").is_some() {
         std::fs::write(&file, &current).unwrap();
@@ -34,6 +40,7 @@ fn the_coverage_table_is_up_to_date() {
 
 #[test]
 fn no_member_of_a_request_is_dropped_silently() {
-    let problems: Vec<String> = all_services().into_iter().flat_map(|service| service.unaccounted_members()).collect();
+    let problems: Vec<String> =
+        all_services().into_iter().flat_map(|service| service.unaccounted_members(model_of(service))).collect();
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }

@@ -94,5 +94,5 @@ pub(crate) fn form(data: &[u8]) {
     let Ok(json) = form.into_json() else { return };
     let value: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert!(value.is_object() || value.is_array());
-    query::answer("iam", "GetUser", "urn:x", "id", &json).expect("XML");
+    query::answer(breakwater_models::get("iam"), "GetUser", "urn:x", "id", &json).expect("XML");
 }

@@ -4,15 +4,6 @@ use crate::operation::{OperationEntry, Protocol, Service};
 use breakwater_protocols::{Kind, Model, Shape, Structure};
 use serde_json::{Map, Value, json};
 
-/// Returns AWS's model of a service.
-pub fn model_of<C>(service: &Service<C>) -> Option<&'static Model> {
-    match service.protocol {
-        Protocol::Model(name) => Model::of(name),
-        _ if service.target_prefix.starts_with("DynamoDBStreams") => Model::of("dynamodbstreams"),
-        _ => Model::of(service.name),
-    }
-}
-
 /// Returns a small value that a request's type should accept for a shape.
 fn sample(model: &Model, shape: &Shape) -> Value {
     match &shape.kind {
@@ -70,8 +61,7 @@ fn is_field<C>(
 }
 
 /// Describes each member that is dropped silently, and each listing that is wrong.
-pub fn unaccounted_members<C>(service: &Service<C>) -> Vec<String> {
-    let Some(model) = model_of(service) else { return vec![format!("{}: there is no model", service.name)] };
+pub fn unaccounted_members<C>(service: &Service<C>, model: &Model) -> Vec<String> {
     let mut problems = Vec::new();
     for entry in service.operations {
         let mut report = |problem: String| problems.push(format!("{} {}: {problem}", service.name, entry.name));
@@ -152,15 +142,9 @@ mod tests {
     fn problems(entry: OperationEntry<()>) -> Vec<String> {
         let (protocol, operations) = (Protocol::Model("sns"), vec![entry].leak());
         let (target_prefix, model_namespace) = ("", "");
-        unaccounted_members(&Service {
-            name: "sns",
-            global: false,
-            target_prefix,
-            model_namespace,
-            protocol,
-            operations,
-            missing: &[],
-        })
+        let service =
+            Service { name: "sns", global: false, target_prefix, model_namespace, protocol, operations, missing: &[] };
+        unaccounted_members(&service, breakwater_models::get("sns").unwrap())
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 mod members;
 
-pub use members::{model_of, unaccounted_members};
+pub use members::unaccounted_members;
 
 use crate::operation::{Access, Plane, Protocol, Service};
 use breakwater_protocols::Model;
@@ -80,17 +80,17 @@ pub fn compare<C>(service: &Service<C>, model: &BTreeSet<String>) -> Result<(), 
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
 
-fn missing<C>(service: &Service<C>) -> Vec<&'static str> {
-    let Protocol::Model(name) = service.protocol else { return service.missing.to_vec() };
-    let all = Model::of(name).into_iter().flat_map(Model::operations).map(|operation| operation.name());
+fn missing<C>(service: &Service<C>, model: &'static Model) -> Vec<&'static str> {
+    let Protocol::Model(_) = service.protocol else { return service.missing.to_vec() };
+    let all = model.operations().map(|operation| operation.name());
     all.filter(|name| !service.operations.iter().any(|operation| operation.name == *name)).collect()
 }
 
 /// One service's part of the coverage table, in Markdown.
-pub fn table<C>(service: &Service<C>) -> String {
+pub fn table<C>(service: &Service<C>, model: &'static Model) -> String {
     let mut operations: Vec<_> = service.operations.iter().collect();
     operations.sort_by_key(|operation| operation.name);
-    let mut missing = missing(service);
+    let mut missing = missing(service, model);
     missing.sort_unstable();
     let (have, all) = (operations.len(), operations.len() + missing.len());
     let mut table = format!("## {}: {have} of {all} operations\n\n", service.name);
@@ -124,9 +124,11 @@ pub fn table<C>(service: &Service<C>) -> String {
 /// A service without the type of its context, so that all services fit into one list.
 pub trait Covered: Sync {
     fn name(&self) -> &'static str;
+    /// The name of its model in boto3.
+    fn model_name(&self) -> &'static str;
     fn operation_names(&self) -> Vec<&'static str>;
-    fn table(&self) -> String;
-    fn unaccounted_members(&self) -> Vec<String>;
+    fn table(&self, model: &'static Model) -> String;
+    fn unaccounted_members(&self, model: &Model) -> Vec<String>;
 }
 
 impl<C> Covered for Service<C> {
@@ -134,15 +136,23 @@ impl<C> Covered for Service<C> {
         self.name
     }
 
+    fn model_name(&self) -> &'static str {
+        match self.protocol {
+            Protocol::Model(name) => name,
+            _ if self.target_prefix.starts_with("DynamoDBStreams") => "dynamodbstreams",
+            _ => self.name,
+        }
+    }
+
     fn operation_names(&self) -> Vec<&'static str> {
         self.operations.iter().map(|operation| operation.name).collect()
     }
 
-    fn table(&self) -> String {
-        table(self)
+    fn table(&self, model: &'static Model) -> String {
+        table(self, model)
     }
 
-    fn unaccounted_members(&self) -> Vec<String> {
-        unaccounted_members(self)
+    fn unaccounted_members(&self, model: &Model) -> Vec<String> {
+        unaccounted_members(self, model)
     }
 }

@@ -4,6 +4,7 @@
 use super::{ENTRIES, result_wrapper, spelled};
 use crate::audit::elements::TIMES;
 use crate::error::AwsError;
+use breakwater_protocols::Model;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -39,10 +40,10 @@ fn convert(value: Value) -> Value {
 }
 
 /// Builds the response body from an operation's output.
-pub fn answer(service: &str, operation: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
+pub fn answer(model: Option<&Model>, operation: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
     let value: Value = serde_json::from_slice(json).map_err(AwsError::internal)?;
     let mut response = Map::new();
-    if let Some(wrapper) = result_wrapper(service, operation) {
+    if let Some(wrapper) = result_wrapper(model, operation) {
         response.insert(wrapper.to_owned(), convert(value));
     }
     response.insert("ResponseMetadata".to_owned(), json!({ "RequestId": request_id }));
@@ -69,7 +70,7 @@ mod tests {
     fn responses_have_the_elements_of_the_xml() {
         let from = json!({"User": {"UserName": "a<b", "CreateDate": "2018-01-02T05:04:05Z", "Path": null,
             "Tags": [{"Key": "Expiration", "Value": "2018-01-02T05:04:05Z"}]}, "Summary": {"#entries": {"Expiration": 1}}});
-        let got = answer("iam", "GetUser", "id-1", from.to_string().as_bytes()).unwrap();
+        let got = answer(breakwater_models::get("iam"), "GetUser", "id-1", from.to_string().as_bytes()).unwrap();
         assert!(got.contains("1514869445.0"), "{got}");
         assert_eq!(
             read(&got),
@@ -82,7 +83,7 @@ mod tests {
                 "ResponseMetadata": {"RequestId": "id-1"},
             }})
         );
-        let nothing = answer("iam", "DeleteUser", "id-1", b"{}").unwrap();
+        let nothing = answer(breakwater_models::get("iam"), "DeleteUser", "id-1", b"{}").unwrap();
         assert_eq!(read(&nothing), json!({"DeleteUserResponse": {"ResponseMetadata": {"RequestId": "id-1"}}}));
     }
 

@@ -287,7 +287,7 @@ impl Model {
     }
 
     /// `secrets` lists further sensitive members as `Shape.Member`, or `Shape.Key` for a map.
-    pub(crate) fn with_secrets(text: &str, secrets: &[&str]) -> Result<Model, ModelError> {
+    pub fn with_secrets(text: &str, secrets: &[&str]) -> Result<Model, ModelError> {
         let mut file: File<'_> = serde_json::from_str(text)?;
         if file.metadata.protocols.is_empty() {
             file.metadata.protocols.extend(file.metadata.protocol.take());

@@ -2,7 +2,7 @@
 
 use breakwater_aws::members::read_by;
 use breakwater_aws::{AwsError, Identity, Principal};
-use breakwater_protocols::{Model, Shape};
+use breakwater_protocols::Shape;
 use breakwater_resources::{Gateway, RoleRequest, ServiceRequest};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -63,7 +63,8 @@ impl Gateway for FakeGateway {
 
 /// Asserts that each field of `T` is a member of an operation's response in AWS's model. `model` is boto3's name of the service.
 pub fn assert_response_members<T: DeserializeOwned>(model: &str, operation: &str) {
-    let output = Model::of(model).and_then(|model| model.operation(operation)?.output()).and_then(Shape::structure);
+    let output =
+        breakwater_models::get(model).and_then(|model| model.operation(operation)?.output()).and_then(Shape::structure);
     let output = output.expect("the model has a response for the operation");
     for field in read_by::<T>().expect("a struct without flattened fields") {
         assert!(output.member(field).is_some(), "the response of {operation} has no member {field}");

@@ -109,7 +109,8 @@ fn is_conflict(e: &AwsError) -> bool {
 }
 
 fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Result<(), AwsError> {
-    if let Some((model, modeled)) = Model::of(kind.model).and_then(|model| Some((model, model.operation(operation)?)))
+    if let Some((model, modeled)) =
+        breakwater_models::get(kind.model).and_then(|model| Some((model, model.operation(operation)?)))
         && let Some(input) = modeled.input()
     {
         convert_to_model(model, &input.kind, request);

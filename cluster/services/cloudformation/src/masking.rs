@@ -2,7 +2,7 @@
 
 use crate::kinds;
 use crate::record::{Options, Plan, Stack, StackResource};
-use breakwater_protocols::{Model, Side};
+use breakwater_protocols::Side;
 use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
 
@@ -66,7 +66,8 @@ fn without_sensitive(kind: &str, name: &str, value: Value) -> Value {
     if kind.secrets.contains(&name) {
         return MASK.into();
     }
-    let operation = (kind.create)(&Map::new()).and_then(|(operation, _)| Model::of(kind.model)?.operation(operation));
+    let operation =
+        (kind.create)(&Map::new()).and_then(|(operation, _)| breakwater_models::get(kind.model)?.operation(operation));
     let Some(operation) = operation else { return value };
     let is_member = operation.input().and_then(|input| input.structure()?.member(name)).is_some();
     // Dynamic references contain no secret.

@@ -76,7 +76,8 @@ fn check_operations(parameters: Values<'_>) -> Result<(), String> {
         "monitoring" => service == "cloudwatch",
         name => service == name,
     };
-    let models: Vec<&Model> = Model::services().filter_map(Model::of).filter(is_of_service).collect();
+    let models: Vec<&Model> =
+        breakwater_models::names().filter_map(breakwater_models::get).filter(is_of_service).collect();
     if models.is_empty() || service == EXEMPT_SERVICE {
         return Err(format!("Faults can't be injected into the service \"{service}\"."));
     }

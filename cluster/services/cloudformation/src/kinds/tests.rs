@@ -5,7 +5,6 @@ use crate::calls::convert_to_model;
 use crate::comparison::Comparison;
 use crate::properties::Interpreted;
 use crate::schema::{Shape, Shapes, Type};
-use breakwater_protocols::Model;
 use breakwater_types::{AccountId, Region};
 
 /// Properties that cause no call when they alone are added: they are parameters of other steps.
@@ -53,7 +52,7 @@ fn example(shape: &Shape, default: Option<&Value>) -> Value {
 
 /// The calls as they are sent. Every operation must exist in AWS's model.
 fn sent(kind: &Kind, mut steps: Vec<Step>) -> Vec<Step> {
-    let model = Model::of(kind.model).unwrap();
+    let model = breakwater_models::get(kind.model).unwrap();
     for (operation, request) in &mut steps {
         let modeled = model.operation(operation).unwrap_or_else(|| panic!("{}: {operation}", kind.name));
         convert_to_model(model, &modeled.input().unwrap().kind, request);

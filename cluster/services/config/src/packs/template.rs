@@ -154,7 +154,7 @@ fn add_remediation(
 
 /// Converts and checks a request, as the front door does with a client's.
 fn request(operation: &str, input: Value) -> Result<Value, String> {
-    let operation = Model::of("config").and_then(|model| model.operation(operation));
+    let operation = breakwater_models::get("config").and_then(|model| model.operation(operation));
     let (operation, shape) = operation.and_then(|one| Some((one, one.input()?))).ok_or("The model is missing.")?;
     let input = convert(operation.model(), shape, input, "Properties")?;
     operation.check(&input).map_err(|violations| violations.to_string())?;

@@ -28,7 +28,7 @@ pub fn queries(kind: &ResourceType) -> Vec<Query> {
 }
 
 fn model(query: &Query) -> &'static Model {
-    Model::of(if query.service == "monitoring" { "cloudwatch" } else { query.service }).unwrap()
+    breakwater_models::get(if query.service == "monitoring" { "cloudwatch" } else { query.service }).unwrap()
 }
 
 fn follow(model: &'static Model, shape: &'static Shape, path: &str) -> Option<&'static Shape> {

@@ -43,7 +43,7 @@ const SMALL_RESPONSE_BYTES_MAX: u64 = 256 << 10;
 const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
 
 pub fn model() -> &'static Model {
-    Model::of("s3").expect("the model is embedded")
+    breakwater_models::get("s3").expect("the model is embedded")
 }
 
 pub struct Web {

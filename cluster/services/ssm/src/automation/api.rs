@@ -52,7 +52,7 @@ pub fn parse_time(text: &str) -> Option<OffsetDateTime> {
 impl ApiCall {
     /// `token` becomes the request's idempotency token if it has none, as SDKs generate one.
     pub fn new(service: &str, name: &str, input: Value, token: Uuid) -> Result<ApiCall, String> {
-        let model = Model::services().find(|known| same_name(known, service)).and_then(Model::of);
+        let model = breakwater_models::names().find(|known| same_name(known, service)).and_then(breakwater_models::get);
         let model = model.ok_or_else(|| format!("The service {service} is not available in this Region."))?;
         let operation = model.operation(name).or_else(|| model.operations().find(|one| same_name(one.name(), name)));
         let operation = operation.ok_or_else(|| format!("The service {service} has no operation {name}."))?;
