@@ -107,12 +107,38 @@ need_rust() {
   fi
 }
 
-build() {
+# Copies Cargo's output, and puts a count and the elapsed time before each package. $1: the number of packages.
+number_packages() {
+  local line count=0 started=$SECONDS
+  while IFS= read -r line; do
+    if [[ $line == *Compiling* ]]; then
+      printf '[%3d/%d, %2d:%02d]' $((++count)) "$1" $(((SECONDS - started) / 60)) $(((SECONDS - started) % 60))
+    fi
+    printf '%s\n' "$line"
+  done
+}
+
+# The arguments select packages.
+build() (
   [ -z "${BREAKWATER_PREBUILT:-}" ] || return 0
   need_rust
-  [ -d "$bin" ] || say "building; this first time it takes about ten minutes on two cores"
-  (cd "$here" && cargo build --release "$@")
-}
+  cd "$here"
+  if [ -x "$bin/breakwater" ]; then
+    cargo build --release "$@"
+    return
+  fi
+  # docs/testing.md has the measurement. More than eight cores gain little, because packages wait for each other.
+  local cpu_minutes=24 cores packages
+  cores=$(nproc)
+  say "The first build takes about $((cpu_minutes / (cores < 8 ? cores : 8) + 1)) minutes here (cores: $cores). Later starts take seconds."
+  # On a terminal, Cargo draws a progress bar.
+  if [ -t 2 ]; then
+    cargo build --release "$@"
+  else
+    packages=$(cargo tree --quiet --edges=normal,build --prefix=none "$@" | cut -d' ' -f1,2 | sort -u | wc -l)
+    cargo build --release "$@" 2>&1 | number_packages "$packages" >&2
+  fi
+)
 
 nodes() { echo --package=breakwater; }
 # What runs on hosts, beside breakwater itself.
