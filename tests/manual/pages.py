@@ -1,6 +1,6 @@
 """Reads the commands of a page of the manual, and turns them into one bash script.
 
-docs/contributing.md describes the comments and markers that pages use.
+docs/testing.md describes the comments and markers that pages use.
 """
 
 import dataclasses
@@ -13,6 +13,8 @@ from collections.abc import Iterator
 
 # Blocks in these languages contain no commands. A block in any other language but Python runs in the shell.
 NOT_COMMANDS = {"hcl", "ini", "js", "json", "rust", "sql", "text", "toml", "yaml"}
+# These pages install packages or providers, which the namespace would prevent. tests/clients/page_story.py runs them.
+RUN_ELSEWHERE = ("beanstalk.md", "compliance.md", "ec2.md", "runbook.md")
 
 BLOCK = re.compile(
     r"^(?: *<!-- *(?P<marker>not tested|tested with --long): *(?P<reason>[^\n]*?) *-->\s*\n)?"

@@ -8,7 +8,7 @@ import machine
 import pages
 import pytest
 from machine import REPOSITORY
-from pages import Command
+from pages import RUN_ELSEWHERE, Command
 
 LONG = bool(os.environ.get("BREAKWATER_LONG"))
 # Pages mostly wait for the region, so several run at once.
@@ -16,8 +16,6 @@ CONCURRENCY = int(os.environ.get("BREAKWATER_MANUAL_JOBS", "2"))
 UNTESTED_BLOCKS_MAX = 5
 
 TEXTS = {path.name: path.read_text() for path in [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]}
-# These pages install packages or providers, which the namespace would prevent. tests/clients/page_story.py runs them.
-RUN_ELSEWHERE = ("beanstalk.md", "compliance.md", "ec2.md", "runbook.md")
 COMMANDS = {
     name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))
 }

@@ -40,6 +40,11 @@ def pytest_runtest_makereport(
     return report
 
 
+def pytest_collectreport(report: pytest.CollectReport) -> None:
+    if report.failed:
+        retryable[report.nodeid] = False
+
+
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     path = os.environ.get("BREAKWATER_RETRIES")
     if path and exitstatus == pytest.ExitCode.TESTS_FAILED and retryable and all(retryable.values()):

@@ -16,6 +16,7 @@ def run(folder, source):
     deferred.touch()
     environment = {**os.environ, "BREAKWATER_RETRIES": str(deferred), "PYTHONPATH": str(pathlib.Path(__file__).parent)}
     command = [sys.executable, "-m", "pytest", "-p", "deferred_failures", "-p", "no:cacheprovider", str(folder)]
+    command.append("--continue-on-collection-errors")
     status = subprocess.run(command, env=environment, cwd=folder, capture_output=True).returncode
     return status, deferred.read_text().splitlines()
 
@@ -33,3 +34,8 @@ def test_an_ordinary_failure_is_deferred(tmp_path):
 def test_one_failure_that_must_not_be_retried_fails_the_session(tmp_path, other):
     status, deferred = run(tmp_path, SLOW + other)
     assert status != 0 and deferred == []
+
+
+def test_a_file_that_cannot_be_imported_fails_the_session_beside_a_deferred_failure(tmp_path):
+    (tmp_path / "test_other.py").write_text("import missing_module\n")
+    assert run(tmp_path, SLOW) == (1, [])

@@ -1,0 +1,150 @@
+"""The parts of the test suite, the services that they cover, and the tests that are too long for every run."""
+
+import functools
+import pathlib
+import sys
+from dataclasses import dataclass
+
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "manual"))
+import pages as manual
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+
+# Each is a function of `step`, except for `share`.
+PARTS = """format lints dependencies units clients console terraform observability javascript manual histories databases broken
+    slow-link redis-suite released upgrade package checkout article image containers share""".split()
+# They run while the code compiles, and their failure ends the run.
+CHECKS = ("format", "lints", "dependencies")
+LONG_PARTS = ("terraform", "broken", "slow-link", "redis-suite", "package", "checkout", "article", "image")
+DOCKER_PARTS = ("image", "containers")
+# They exit with 3 if they lack Docker or root's rights.
+SKIPPABLE_PARTS = ("package", "checkout", *DOCKER_PARTS)
+# The kernel gives all containers together the share of one process, so busy tests would starve their nodes. The story's alarm
+# needs most of a core for its database, and `broken` compiles.
+EXCLUSIVE_PARTS = ("broken", "package", "checkout", "article", *DOCKER_PARTS)
+# The sources of the parts that aren't in tests/PART.
+PART_FOLDERS = {
+    "javascript": "tests/clients/javascript",
+    "checkout": "tests/package",
+    "image": "tests/package",
+    "article": "scripts/lib/story",
+    "containers": "tests/docker",
+}
+
+# The client tests that share a region, by the beginnings of their file names. The longest match counts.
+CLIENT_GROUPS = {
+    "tables": "table backup stream global_indexes items partiql queries transaction large_pages libraries shop",
+    "partitions": "table_moves table_nodes table_split table_throughput",
+    "rds": "rds database",
+    "replicas": "rds_accounts rds_backups rds_encryption rds_recovery rds_regions",
+    "ec2": "ec2 launch_templates",
+    "volumes": "ec2_disks ec2_images ec2_snapshots ec2_volumes",
+    "ssm": "ssm inspector runbook",
+    "stacks": "stack cloudformation",
+    "caches": "cache dax",
+    "config": "config compliance",
+    "monitoring": "alarm metric monitoring notifications topic sns mail autoscaling scaling_permissions growth schedule",
+    "beanstalk": "beanstalk",
+    "scaling": "scaling_groups load_balancer",
+    "s3": "s3 bucket multipart",
+    "iam": "iam accounts federation saml sessions passwords root_user signatures source_address instances",
+    "trails": "trail cloudtrail story",
+    "faults": "fis injected_faults",
+    "keys": "kms key secret parameter rotation sealing plaintexts encryption",
+    "permissions": "derived_permissions indirect_permissions",
+    "region": "",
+}
+
+# Files of client tests that take minutes each. A default run has one share of them and of the manual's pages, so none of them
+# may be the only test of a capability.
+LONG_FILES = """cache_recovery compliance_story databases_story ec2_story growth_story life_cycle rds_divergence s3_large_faults
+    s3_many_objects""".split()
+# The same, but all their tests need BREAKWATER_LONG.
+LONG_ONLY_FILES = """beanstalk_deployments beanstalk_platforms beanstalk_story runbook_story scaling_groups_faults
+    ssm_commands_faults ssm_sessions_faults ssm_windows_faults stack_architecture stack_faults""".split()
+# This one waits for a hundred restarts of control nodes, which takes longer than all other tests together.
+UNSHARED_FILES = ("tests/clients/test_stack_faults.py",)
+DEFAULT_PAGES = ("README.md", "docs/chaos.md")
+SHARES = 10
+
+
+@dataclass(frozen=True)
+class Service:
+    """The fields have words that are separated by spaces."""
+
+    # A test that has one of these words uses the service.
+    words: str
+    # The services that it uses without a test naming them. Dependencies between packages needn't be listed.
+    built_on: str = ""
+    # Its code outside of cluster/services/NAME.
+    folders: str = ""
+
+
+# A change of code that belongs to none of these runs everything. IAM, STS and KMS aren't here, because every test needs them.
+SERVICES = {
+    "autoscaling": Service("application-autoscaling applicationautoscaling appautoscaling", "cloudwatch dynamodb"),
+    "cloudformation": Service("cloudformation cdk"),
+    "cloudtrail": Service("cloudtrail", "s3"),
+    "cloudwatch": Service("cloudwatch"),
+    "config": Service('"config" configservice aws::config aws_config_config'),
+    "console": Service("_console selenium scripts/console", folders="cluster/console"),
+    "dax": Service("dax", "dynamodb", "nodes/dax cluster/contracts/dax"),
+    "dynamodb": Service("dynamodb dynamo table", folders="nodes/dynamo cluster/items"),
+    "ec2": Service("ec2 compute-node", folders="nodes/compute"),
+    "ec2-autoscaling": Service("autoscaling", "ec2 elasticloadbalancing cloudwatch"),
+    "elasticache": Service("elasticache cache-node", folders="nodes/cache cluster/contracts/cache"),
+    "elasticbeanstalk": Service("elasticbeanstalk beanstalk", "cloudformation ec2-autoscaling s3 rds"),
+    "elasticloadbalancing": Service("elbv2 elasticloadbalancing elasticloadbalancingv2 aws_lb", "ec2"),
+    "fis": Service("fis"),
+    "inspector2": Service("inspector2 inspector", "ssm"),
+    "rds": Service("rds sql-node aws_db", folders="nodes/sql cluster/contracts/sql"),
+    "s3": Service("s3 s3api s3control"),
+    "secretsmanager": Service("secretsmanager"),
+    "sns": Service("sns"),
+    "ssm": Service("ssm", "ec2"),
+}
+# These only assemble the others, so being recompiled changes nothing else in them.
+ASSEMBLING_FOLDERS = ("nodes/control", "cluster/breakwater", "cluster/topology", "tests", "tests/fuzz")
+# They run after a change of any service.
+ALWAYS_AFFECTED = ("tests/clients/test_derived_permissions.py", "README.md", "tests/released")
+
+
+def paths(pattern: str) -> list[str]:
+    return sorted(str(path.relative_to(ROOT)) for path in ROOT.glob(pattern) if path.is_file())
+
+
+def client_file(name: str) -> str:
+    return f"tests/clients/test_{name}.py"
+
+
+def group_of(file: str) -> str:
+    prefixes = [(prefix, group) for group, words in CLIENT_GROUPS.items() for prefix in words.split(" ")]
+    return max(pair for pair in prefixes if file.startswith(f"tests/clients/test_{pair[0]}"))[1]
+
+
+def pages() -> list[str]:
+    return ["README.md", *paths("docs/*.md")]
+
+
+@functools.cache
+def is_runnable(page: str) -> bool:
+    """Whether tests/manual has commands to run for it."""
+    is_elsewhere = page.removeprefix("docs/") in manual.RUN_ELSEWHERE
+    return not is_elsewhere and any(manual.commands((ROOT / page).read_text(), long=True))
+
+
+def long_tests() -> list[str]:
+    other_pages = [page for page in pages() if is_runnable(page) and page not in DEFAULT_PAGES]
+    return [*map(client_file, LONG_ONLY_FILES + LONG_FILES), *other_pages]
+
+
+def share(number: int) -> list[str]:
+    """The numbers begin at 1."""
+    return [test for test in long_tests() if test not in UNSHARED_FILES][number - 1::SHARES]
+
+
+def tests_of(part: str) -> list[str]:
+    """The files or the folder that can be selected of an end-to-end part."""
+    if part in ("clients", "console", "terraform"):
+        return paths(f"tests/{part}/test_*.py")
+    return pages() if part == "manual" else [PART_FOLDERS.get(part, f"tests/{part}")]

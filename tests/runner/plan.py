@@ -1,0 +1,129 @@
+"""Turns the options of scripts/test into jobs."""
+
+import os
+from dataclasses import dataclass, field
+
+import catalog
+import changes
+
+
+@dataclass(frozen=True)
+class Job:
+    name: str
+    # A function of `step`.
+    step: str
+    arguments: tuple[str, ...] = ()
+    is_long: bool = False
+
+
+@dataclass
+class Plan:
+    jobs: list[Job]
+    # Cargo's options for the packages whose test programs are compiled, which also lints them.
+    packages: tuple[str, ...] = ("--workspace",)
+    notes: list[str] = field(default_factory=list)
+
+
+class UnknownPart(Exception):
+    pass
+
+
+def start_order(job: Job) -> bool:
+    """The longest jobs start first, so that no lane is busy long after the others."""
+    return job.step not in ("histories", "console", "units", "manual")
+
+
+def short_name(test: str) -> str:
+    return os.path.basename(test).removeprefix("test_").removesuffix(".py")
+
+
+def long_file_job(file: str) -> Job:
+    return Job(f"long: {short_name(file)}", "clients", (file,), short_name(file) in catalog.LONG_ONLY_FILES)
+
+
+def jobs_of(part: str, tests: list[str]) -> list[Job]:
+    if not tests:
+        return []
+    if part == "clients":
+        long_files = set(tests) & set(catalog.long_tests())
+        groups: dict[str, list[str]] = {group: [] for group in catalog.CLIENT_GROUPS}
+        for file in sorted(set(tests) - long_files):
+            groups[catalog.group_of(file)].append(file)
+        grouped = [Job(f"clients: {group}", part, tuple(files)) for group, files in groups.items() if files]
+        return [*map(long_file_job, sorted(long_files)), *grouped]
+    if part == "manual":
+        pages = [f"[{short_name(page)}]" for page in tests if catalog.is_runnable(page)]
+        return [Job(part, part, ("-k", " or ".join(["not work_as_written", *pages])))]
+    if part == "units":
+        return [Job(part, part, ("--workspace",))]
+    return [Job(part, part, tuple(test for test in tests if test.endswith(".py")))]
+
+
+def jobs_without(parts: list[str], omitted: set[str]) -> list[Job]:
+    return [job for part in parts for job in jobs_of(part, [test for test in catalog.tests_of(part) if test not in omitted])]
+
+
+def default_parts(is_long: bool, has_docker: bool) -> list[str]:
+    omitted = {"share", *(() if is_long else catalog.LONG_PARTS), *(() if has_docker else catalog.DOCKER_PARTS)}
+    return [part for part in catalog.PARTS if part not in omitted]
+
+
+def share_note(share: int) -> str:
+    return f"Share {share} of {catalog.SHARES} of the long tests: {', '.join(map(short_name, catalog.share(share)))}."
+
+
+def everything(parts: list[str], is_long: bool, share: int, changed: list[str]) -> Plan:
+    if is_long:
+        return Plan(jobs_without(parts, set()))
+    return Plan(jobs_without(parts, set(catalog.long_tests()) - {*catalog.share(share), *changed}), notes=[share_note(share)])
+
+
+def named(names: list[str], is_long: bool, share: int) -> Plan:
+    plan = Plan([], ("--workspace",) if {"lints", "units"} & set(names) else ())
+    for name in dict.fromkeys(names):
+        if name == "share":
+            plan.jobs += jobs_without(["clients", "manual"], changes.all_tests() - set(catalog.share(share)))
+            plan.notes.append(share_note(share))
+        elif name == "clients":
+            plan.jobs.append(Job(name, name, ("tests/clients",)))
+        elif name in catalog.PARTS:
+            plan.jobs += jobs_without([name], set() if is_long else set(catalog.long_tests()))
+        elif name in catalog.LONG_ONLY_FILES:
+            plan.jobs.append(long_file_job(catalog.client_file(name)))
+        elif files := [file for file in catalog.tests_of("clients") if short_name(file).startswith(name)]:
+            plan.jobs.append(Job(name, "clients", tuple(files)))
+        else:
+            raise UnknownPart(name)
+    return plan
+
+
+def affected(parts: list[str], is_long: bool, share: int, changed: list[str]) -> Plan:
+    if not changed:
+        return Plan([], (), ["Nothing has changed, so everything is left out."])
+    impact = changes.impact_of(changed)
+    if impact.shared_file:
+        plan = everything(parts, is_long, share, changed)
+        plan.notes.insert(0, f"Everything runs, because {impact.shared_file} can affect any test.")
+        return plan
+
+    too_long = set() if is_long else impact.tests & set(catalog.long_tests()) - set(changed)
+    unaffected = changes.all_tests() - impact.tests
+    packages = tuple(f"--package={name}" for name in sorted(impact.packages))
+    jobs = jobs_without([part for part in parts if part != "units"], unaffected | too_long)
+    jobs += [Job("units", "units", packages)] if packages else []
+
+    left_out = [f"the unit tests of {len(changes.workspace()) - len(packages)} of {len(changes.workspace())} packages"]
+    postponed = sorted(map(short_name, too_long))
+    for part in catalog.PARTS:
+        tests = set(catalog.tests_of(part))
+        if part not in parts and part in catalog.LONG_PARTS and tests & impact.tests:
+            postponed.append(part)
+        elif part in parts and (count := len(tests & unaffected)):
+            left_out.append(part if count == len(tests) else f"{count} of {len(tests)} files of {part}")
+    notes = [
+        f"Changed files: {len(changed)}. Affected services: {', '.join(sorted(impact.services)) or 'none'}.",
+        f"Left out as unaffected: {', '.join(left_out)}.",
+    ]
+    if postponed and not is_long:
+        notes.append(f"Affected, but left out without --long: {', '.join(postponed)}.")
+    return Plan(jobs, packages, notes)

@@ -1,0 +1,44 @@
+"""The last lines of a run: each job's duration, then every failure."""
+
+import pathlib
+import re
+from dataclasses import dataclass
+
+# How pytest, nextest, cargo test, node --test, rustfmt, the compiler, ruff, shellcheck and mypy name a failure.
+FAILURE = re.compile(
+    r"(FAILED|ERROR) \S+\.py| +(FAIL|SIG[A-Z]+|TIMEOUT) \[|test .* FAILED$| *not ok |✖ |Diff in |(error|warning)(\[\w+\])?: "
+    r"| *--> |[A-Z]+\d{3} |In \S+ line \d+:|\S+:\d+: error: |\w*Error\b")
+TAIL_LINES = 10
+
+
+@dataclass(frozen=True)
+class Result:
+    name: str
+    # "passed", "failed", "skipped" or "stopped".
+    outcome: str
+    seconds: float
+    log: pathlib.Path
+
+
+def duration(seconds: float) -> str:
+    return f"{int(seconds) // 60}:{int(seconds) % 60:02}"
+
+
+def failures(log: str) -> list[str]:
+    """The lines that name failures, or the log's end if there are none."""
+    lines = [line for line in log.splitlines() if line.strip()]
+    return list(dict.fromkeys(line.strip()[:300] for line in lines if FAILURE.match(line))) or lines[-TAIL_LINES:]
+
+
+def summary(results: list[Result], notes: list[str], seconds: float) -> str:
+    lines = ["", "== durations, in minutes; jobs overlap"]
+    lines += [f"{duration(result.seconds):>7}  {result.outcome:8}{result.name}" for result in results]
+    lines += ["", *notes]
+    failed = [result for result in results if result.outcome == "failed"]
+    for result in failed:
+        lines += ["", f"== failed: {result.name} ({result.log})", *failures(result.log.read_text(errors="replace"))]
+    if failed:
+        return "\n".join([*lines, "", f"Failed: {', '.join(result.name for result in failed)}. ({seconds:.0f} s)"])
+    skipped = ", ".join(result.name for result in results if result.outcome == "skipped")
+    exception = f" Skipped without Docker or root's rights: {skipped}." if skipped else ""
+    return "\n".join([*lines, f"All tests passed.{exception} ({seconds:.0f} s)"])

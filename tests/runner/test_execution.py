@@ -1,0 +1,65 @@
+"""How jobs run, and what the last lines say about them."""
+
+import signal
+import threading
+import time
+
+import execution
+import main
+import pytest
+import report
+from plan import Job
+
+
+@pytest.fixture
+def runner(tmp_path, monkeypatch):
+    """Each job's argument is a shell command."""
+    step = tmp_path / "step"
+    step.write_text(f'#!/bin/sh\ncd "{tmp_path}"\neval "$2"\n')
+    step.chmod(0o755)
+    monkeypatch.setattr(execution, "STEP", step)
+    return execution.Runner(tmp_path, may_skip=True)
+
+
+def job(name, command):
+    return Job(name, name, (command,))
+
+
+def outcomes(runner):
+    return {result.name: result.outcome for result in runner.results}
+
+
+def test_jobs_go_on_after_a_failure_and_the_summary_names_each_one(runner):
+    many = job("many", "seq -f 'FAILED test_a.py::test_%g' 100; seq 1000; exit 1")
+    runner.run_all([many, job("script", "echo a row is missing; exit 3"), job("containers", "exit 3"), job("last", "true")], [{}])
+    assert outcomes(runner) == {"many": "failed", "script": "failed", "containers": "skipped", "last": "passed"}
+    lines = report.summary(runner.results, [], 0).splitlines()
+    assert {"a row is missing", *(f"FAILED test_a.py::test_{number + 1}" for number in range(100))} <= set(lines)
+    assert lines[-1] == "Failed: many, script. (0 s)"
+
+
+def test_a_failed_check_stops_the_build_and_its_children(runner):
+    build = job("build", "trap wait TERM; sh -c 'touch began; exec sleep 600' & wait")
+    runner.run_until_failure([build], [job("format", "until [ -e began ]; do sleep 0.1; done; false"), job("lints", "true")])
+    runner.run_all([job("units", "true")], [{}])
+    assert outcomes(runner) == {"build": "stopped", "format": "failed"}
+
+
+def test_a_terminated_run_lets_its_jobs_clean_up(runner, tmp_path):
+    cleaning = job("cleaning", "trap 'sleep 0.5 && touch cleaned; exit 1' INT; sh -c 'touch began; exec sleep 600'")
+    running = threading.Thread(target=runner.run_all, args=([cleaning, job("next", "true")], [{}]))
+    running.start()
+    while running.is_alive() and not (tmp_path / "began").exists():
+        time.sleep(0.05)
+    runner.interrupt(signal.SIGTERM)
+    running.join()
+    assert outcomes(runner) == {"cleaning": "stopped"} and (tmp_path / "cleaned").exists()
+
+
+@pytest.mark.parametrize(("tests", "has_failed"), [
+    (["true"], False), (["false", "true"], True), ([f"true {number}" for number in range(main.RETRIES_MAX + 1)], True),
+])
+def test_deferred_failures_must_be_few_and_pass_alone(runner, tmp_path, tests, has_failed):
+    (tmp_path / "deferred").write_text("\n".join(tests))
+    main.retry(runner, tmp_path / "deferred")
+    assert runner.results and runner.has_failed() == has_failed
