@@ -14,11 +14,11 @@ import tomllib
 import types
 
 import pytest
-from ec2_lab import Lab, long_only, poll, tcp_rule
+from ec2_lab import Lab, poll, tcp_rule
 from ec2_networks import SERVER, Network, attempt, greeting, wait_until_dropped, wait_until_reachable
 from own_region import OwnRegion
 
-pytestmark = [long_only, pytest.mark.no_retry, pytest.mark.skipif(os.geteuid() != 0, reason="creates network namespaces")]
+pytestmark = [pytest.mark.no_retry, pytest.mark.skipif(os.geteuid() != 0, reason="creates network namespaces")]
 
 CLONE_NEWNET = 0x40000000
 MACHINE, INTERNET = "198.51.100.1", "198.51.100.2"

@@ -12,12 +12,9 @@ import psycopg
 import pytest
 from calls import outcome
 from databases import PASSWORD, SOON, available, create, delete, describe, has_standby, zones
-from ec2_lab import long_only
 from identities import ONCE
 from own_region import FRONT, OwnRegion, wait_for
 from sessions import new_session
-
-pytestmark = long_only
 
 
 class NamedRegion(OwnRegion):
