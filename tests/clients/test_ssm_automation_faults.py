@@ -107,8 +107,9 @@ def test_effects_happen_once(region, faults):
         assert messages() == rounds
 
         # An item's write has no receipt. If a failure hides its outcome, the step fails instead of repeating it.
-        item = dynamodb.get_item(TableName=table, Key={"pk": {"S": execution.id}}, ConsistentRead=True)["Item"]
-        assert successes(execution, "item") <= int(item["n"]["N"]) <= rounds
+        item = dynamodb.get_item(TableName=table, Key={"pk": {"S": execution.id}}, ConsistentRead=True).get("Item")
+        # There is no item if that happened in the execution's only round.
+        assert successes(execution, "item") <= (int(item["n"]["N"]) if item else 0) <= rounds
         filters = [{"Key": "StepExecutionStatus", "Values": ["Failed"]}]
         for failed in ssm.describe_automation_step_executions(AutomationExecutionId=execution.id, Filters=filters)[
             "StepExecutions"
