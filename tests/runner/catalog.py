@@ -55,6 +55,10 @@ CLIENT_GROUPS = {
     "region": "",
 }
 
+# They take over four minutes.
+SLOW_JOBS = ("histories", "console", "units", "manual", "clients: replicas", "clients: iam", "clients: region", "clients: caches",
+    "clients: monitoring")
+
 # Files of client tests that take minutes each. A default run has one share of them and of the manual's pages, so none of them
 # may be the only test of a capability.
 LONG_FILES = """cache_recovery compliance_story databases_story ec2_story growth_story life_cycle rds_divergence s3_large_faults
@@ -62,7 +66,7 @@ LONG_FILES = """cache_recovery compliance_story databases_story ec2_story growth
 # The same, but all their tests need BREAKWATER_LONG.
 LONG_ONLY_FILES = """beanstalk_deployments beanstalk_platforms beanstalk_story runbook_story scaling_groups_faults
     ssm_commands_faults ssm_sessions_faults ssm_windows_faults stack_architecture stack_faults""".split()
-# This one waits for a hundred restarts of control nodes, which takes longer than all other tests together.
+# This one waits for a hundred restarts of control nodes, which takes a quarter of an hour.
 UNSHARED_FILES = ("tests/clients/test_stack_faults.py",)
 DEFAULT_PAGES = ("README.md", "docs/chaos.md")
 SHARES = 10

@@ -30,7 +30,7 @@ class UnknownPart(Exception):
 
 def start_order(job: Job) -> bool:
     """The longest jobs start first, so that no lane is busy long after the others."""
-    return job.step not in ("histories", "console", "units", "manual")
+    return job.name not in catalog.SLOW_JOBS and not job.name.startswith("long: ")
 
 
 def short_name(test: str) -> str:
