@@ -96,6 +96,7 @@ def test_an_application_is_deleted_with_its_versions_and_templates(beanstalk, ap
     for members in (application, other):
         beanstalk.create_application_version(**members, VersionLabel="v1", AutoCreateApplication=True)
     beanstalk.create_configuration_template(**application, TemplateName="small", SolutionStackName=PYTHON)
+    beanstalk.update_application(**application, Description="First")
     beanstalk.update_application(**application, Description="The café")
     [described] = beanstalk.describe_applications(ApplicationNames=[shop, "absent"])["Applications"]
     assert (described["Description"], described["Versions"], described["ConfigurationTemplates"]) == (
