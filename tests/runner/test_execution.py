@@ -1,8 +1,9 @@
 """How jobs run, and what the last lines say about them."""
 
+import os
 import signal
+import subprocess
 import threading
-import time
 
 import execution
 import main
@@ -46,13 +47,16 @@ def test_a_failed_check_stops_the_build_and_its_children(runner):
 
 
 def test_a_terminated_run_lets_its_jobs_clean_up(runner, tmp_path):
-    cleaning = job("cleaning", "trap 'sleep 0.5 && touch cleaned; exit 1' INT; sh -c 'touch began; exec sleep 600'")
+    cleaning = job("cleaning", "trap 'sleep 0.5 && touch cleaned; exit 1' INT; sh -c ': >began; exec sleep 600'")
+    os.mkfifo(tmp_path / "began")
     running = threading.Thread(target=runner.run_all, args=([cleaning, job("next", "true")], [{}]))
     running.start()
-    while running.is_alive() and not (tmp_path / "began").exists():
-        time.sleep(0.05)
-    runner.interrupt(signal.SIGTERM)
-    running.join()
+    try:
+        # It returns when the job has opened the pipe and closed it again.
+        subprocess.run(["cat", tmp_path / "began"], check=True, timeout=60)
+    finally:
+        runner.interrupt(signal.SIGTERM)
+        running.join()
     assert outcomes(runner) == {"cleaning": "stopped"} and (tmp_path / "cleaned").exists()
 
 
