@@ -8,7 +8,7 @@ use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::Minute;
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Kind, Transport};
-use breakwater_types::{AccountId, NodeName, SharedClock};
+use breakwater_types::{AccountId, Formats, NodeName, SharedClock};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -91,6 +91,7 @@ pub struct Host {
     pub view: View,
     pub control: Control,
     pub peers: Peers,
+    pub formats: Arc<Formats>,
     /// Values for CloudWatch.
     pub metrics: Arc<Minute>,
     /// By id. Only [`instances`] changes it, and fills it before the other parts start.

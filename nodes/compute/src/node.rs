@@ -9,14 +9,14 @@ use breakwater_balancer_contract::targets::HEALTH_GROUP;
 use breakwater_bootstrap::JoiningNode;
 use breakwater_compute_contract::instances::HostReport;
 use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response, View};
-use breakwater_meta::Mirror;
 use breakwater_meta::records::{from_message, to_stored};
+use breakwater_meta::{Mirror, formats};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::idle;
 use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
-use breakwater_types::NodeKind;
+use breakwater_types::{Formats, NodeKind};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde_json::json;
@@ -159,6 +159,10 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
     let deadline = Instant::now() + START_TIMEOUT;
     let revision = joining.meta.revision(deadline).await?;
     anyhow::ensure!(mirror.wait_for(revision, deadline).await, "failed to read EC2's records");
+    let active_format = Arc::new(Formats::default());
+    let format_mirror = Mirror::start(joining.meta.clone(), formats::FORMATS.to_vec());
+    format_mirror.filled(deadline).await;
+    formats::follow(format_mirror, active_format.clone());
     let (clock, metrics) = (settings.common.clock(), Arc::new(Minute::default()));
     publish(MetricSender::new(joining.transport.clone(), joining.control.clone()), clock.clone(), metrics.clone());
     Ok(Arc::new(Host {
@@ -169,6 +173,7 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
         view: View { mirror },
         control,
         peers: Peers::new(joining.transport.clone(), &joining.meta),
+        formats: active_format,
         metrics,
         running: watch::Sender::default(),
         instances: Default::default(),
