@@ -42,6 +42,7 @@ impl Folder {
         let (output, writer) = io::pipe().unwrap();
         let process = command()
             .arg(&self.0)
+            .arg("--redundant-headers")
             .stdin(Stdio::piped())
             .stdout(writer.try_clone().unwrap())
             .stderr(writer)
@@ -175,6 +176,29 @@ fn another_key_or_format_is_refused() {
     // Waiting closes the standard input, as the node's death does.
     assert!(mount.process.wait().unwrap().success());
     assert!(folder.mount([2; 32]).is_err_and(|message| message.contains("PG_VERSION: the file has another key")));
+    fs::remove_file(folder.stored("pg/PG_VERSION")).unwrap();
     fs::write(folder.stored("pg/PG_VERSION"), [2; 53]).unwrap();
     assert!(folder.mount(KEY).is_err_and(|message| message.contains("PG_VERSION: the file has an unsupported format")));
+}
+
+#[test]
+fn a_damaged_header_never_turns_a_file_into_zeros() {
+    let Some(folder) = Folder::create("headers") else { return };
+    let mount = folder.mount(KEY).unwrap();
+    let contents = |length| vec![7; length];
+    let files = [("small", PAGE_BYTES), ("large", 2 << 20)];
+    files.iter().for_each(|(name, length)| fs::write(mount.root.join(name), contents(*length)).unwrap());
+    drop(mount);
+    // A copy of the stored bytes has no extended attribute.
+    let mut without_header = fs::read(folder.stored("small")).unwrap();
+    without_header[..4_096].fill(0);
+    fs::write(folder.stored("lost"), without_header).unwrap();
+    for (name, _) in files {
+        File::options().write(true).open(folder.stored(name)).unwrap().write_all(&[0; 512]).unwrap();
+    }
+    let mount = folder.mount(KEY).unwrap();
+    for (name, length) in files {
+        assert!(fs::read(mount.root.join(name)).unwrap() == contents(length), "{name}");
+    }
+    assert_eq!(fs::read(mount.root.join("lost")).unwrap_err().to_string(), "Input/output error (os error 5)");
 }

@@ -11,6 +11,7 @@ use crate::server::send;
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_encrypted_fs::READY_MESSAGE;
 use breakwater_sql_contract::StorageKey;
+use breakwater_types::formats::INTEGRITY;
 use rustix::process::{Signal, geteuid};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -100,7 +101,7 @@ fn read_output(output: io::PipeReader, folder: &Path, ready: oneshot::Sender<Res
 
 impl Mount {
     /// Mounts the encrypted files in a database's folder, which are none at first. No process may use an earlier mount.
-    pub async fn open(folder: &Path, key: &StorageKey) -> Result<Mount, SqlError> {
+    pub async fn open(folder: &Path, key: &StorageKey, format: u32) -> Result<Mount, SqlError> {
         check_support().await?;
         let folder = fs::canonicalize(folder)?;
         let (ciphertext, plaintext) = (folder.join(CIPHERTEXT), folder.join(PLAINTEXT));
@@ -110,8 +111,13 @@ impl Mount {
         let (input, mut key_writer) = io::pipe()?;
         key_writer.write_all(&key.file_system_key())?;
         let (output, output_writer) = io::pipe()?;
-        let process =
-            command().arg(&folder).stdin(input).stdout(output_writer.try_clone()?).stderr(output_writer).spawn()?;
+        let process = command()
+            .arg(&folder)
+            .args((format >= INTEGRITY).then_some(process::REDUNDANT_HEADERS))
+            .stdin(input)
+            .stdout(output_writer.try_clone()?)
+            .stderr(output_writer)
+            .spawn()?;
         let pid = process.id().ok_or(SqlError::NotRunning)?;
         let (ready, is_ready) = oneshot::channel();
         std::thread::Builder::new()

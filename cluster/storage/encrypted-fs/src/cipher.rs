@@ -35,15 +35,20 @@ impl MasterKey {
         self.header(&rand::random::<[u8; SALT_BYTES]>())
     }
 
-    pub fn cipher(&self, header: &Header) -> io::Result<Cipher> {
+    pub fn check(&self, header: &Header) -> io::Result<()> {
         let invalid = |message| Err(io::Error::new(io::ErrorKind::InvalidData, message));
         let Some(rest) = header.strip_prefix(MAGIC) else {
             return invalid("the file has an unsupported format, or a damaged header");
         };
-        let salt = &rest[..SALT_BYTES];
-        if self.header(salt) != *header {
+        if self.header(&rest[..SALT_BYTES]) != *header {
             return invalid("the file has another key, or a damaged header");
         }
+        Ok(())
+    }
+
+    pub fn cipher(&self, header: &Header) -> io::Result<Cipher> {
+        self.check(header)?;
+        let salt = &header[MAGIC.len()..][..SALT_BYTES];
         let aes = |purpose| Aes256::new(&self.derive(purpose, salt).into());
         Ok(Cipher { data: aes("data"), tweak: aes("tweak") })
     }

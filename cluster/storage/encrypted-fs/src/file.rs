@@ -2,7 +2,7 @@
 //!
 //! | bytes | contents |
 //! | --- | --- |
-//! | 4,096 | the [`Header`], then zeros, so that the contents are aligned with the disk's pages |
+//! | 4,096 | the [`Header`] and [its copy](crate::header) among zeros, so that the contents are aligned with pages |
 //! | the file's length | the ciphertext, in which blocks of zeros are holes |
 //! | 16 | the rest of the last block, then zeros |
 //!
@@ -10,8 +10,9 @@
 //! write stores the same ciphertext again for the blocks that it doesn't change, and can be interrupted at any sector.
 
 use crate::cipher::{BLOCK_BYTES, Cipher, Header, MasterKey, SECTOR_BYTES};
+use crate::header::{Layout, StoredHeaders};
 use parking_lot::RwLock;
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
+use rustix::fs::{FallocateFlags, MemfdFlags, SeekFrom, fallocate, memfd_create, seek};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
@@ -34,24 +35,55 @@ fn split(offset: u64) -> (u64, usize) {
     (offset - within, within as usize)
 }
 
+/// Returns the plaintext of a stored file's bytes, as a mount with this key would. It serves fuzz tests.
+pub fn read_image(image: &[u8], key: [u8; 32], layout: Layout) -> io::Result<Vec<u8>> {
+    let stored = File::from(memfd_create("image", MemfdFlags::CLOEXEC)?);
+    stored.write_all_at(image, 0)?;
+    EncryptedFile::open(stored, Arc::new(MasterKey(key.into())), layout)?.read(0, u32::MAX)
+}
+
+/// Whether a file without a header was synced or damaged, and so must not read as zeros.
+fn needs_header(stored: &File, layout: Layout) -> io::Result<bool> {
+    let length = plaintext_length(stored.metadata()?.len());
+    // With a single header, a small file that was never synced may lose it in a power loss, and retain its contents.
+    if length > UNSYNCED_BYTES_MAX || length == 0 || layout == Layout::Single {
+        return Ok(length > UNSYNCED_BYTES_MAX);
+    }
+    let mut contents = vec![0; length as usize + BLOCK_BYTES];
+    stored.read_exact_at(&mut contents, CONTENTS_OFFSET)?;
+    Ok(contents.iter().any(|byte| *byte != 0))
+}
+
 /// A stored file must have only one of these at a time. Offsets are the kernel's, and so less than 2^63.
 pub struct EncryptedFile {
     pub stored: File,
     key: Arc<MasterKey>,
+    layout: Layout,
+    /// The file was opened with a copy of its header.
+    pub had_damaged_header: bool,
     /// None until the file has a header. Writers hold the lock exclusively, so that no read sees part of a block.
     cipher: RwLock<Option<Cipher>>,
     failed_syncs: AtomicU64,
 }
 
 impl EncryptedFile {
-    pub fn open(stored: File, key: Arc<MasterKey>) -> io::Result<EncryptedFile> {
-        let mut header: Header = [0; _];
-        // A shorter file leaves zeros, and is then either empty or invalid.
-        let _ = stored.read_at(&mut header, 0)?;
-        // A small file that was never synced may lose its header in a power loss. It then reads as zeros.
-        let has_header = header != [0; _] || plaintext_length(stored.metadata()?.len()) > UNSYNCED_BYTES_MAX;
-        let cipher = has_header.then(|| key.cipher(&header)).transpose()?;
-        Ok(EncryptedFile { stored, key, cipher: RwLock::new(cipher), failed_syncs: AtomicU64::new(0) })
+    pub fn open(stored: File, key: Arc<MasterKey>, layout: Layout) -> io::Result<EncryptedFile> {
+        let headers = StoredHeaders::read(&stored)?;
+        let header = headers.intact(&key)?;
+        if let Some(header) = &header {
+            // The file must be readable on a full disk too. The next `open` repeats this step.
+            let _ = headers.complete(&stored, header, layout);
+        } else if needs_header(&stored, layout)? {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has contents, but has lost its header"));
+        }
+        Ok(EncryptedFile {
+            cipher: RwLock::new(header.map(|header| key.cipher(&header)).transpose()?),
+            had_damaged_header: header.is_some_and(|header| !headers.starts_with(&header)),
+            failed_syncs: AtomicU64::new(0),
+            stored,
+            key,
+            layout,
+        })
     }
 
     pub fn has_lost_contents(&self) -> bool {
@@ -74,7 +106,11 @@ impl EncryptedFile {
     }
 
     fn set_stored_length(&self, length: u64) -> io::Result<()> {
-        self.stored.set_len(if length == 0 { size_of::<Header>() as u64 } else { length + OVERHEAD_BYTES })
+        self.stored.set_len(match (length, self.layout) {
+            (0, Layout::Single) => size_of::<Header>() as u64,
+            (0, Layout::Redundant) => CONTENTS_OFFSET,
+            _ => length + OVERHEAD_BYTES,
+        })
     }
 
     /// Returns fewer than `count` bytes only at the end of the file.
@@ -139,7 +175,7 @@ impl EncryptedFile {
             self.set_stored_length(length)?;
             self.sync(false)?;
         }
-        self.stored.write_all_at(&header, 0)?;
+        StoredHeaders::NONE.complete(&self.stored, &header, self.layout)?;
         Ok(cipher.insert(self.key.cipher(&header)?))
     }
 

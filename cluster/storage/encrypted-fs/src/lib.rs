@@ -16,8 +16,11 @@
 
 mod cipher;
 mod file;
+mod header;
 mod operations;
 mod server;
 mod tree;
 
+pub use file::read_image;
+pub use header::Layout;
 pub use server::{Access, READY_MESSAGE, Server};

@@ -4,6 +4,7 @@
 
 use crate::cipher::MasterKey;
 use crate::file::{EncryptedFile, plaintext_length};
+use crate::header::Layout;
 use crate::tree::Tree;
 use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, OpenResponse, ReadResponse,
@@ -32,6 +33,7 @@ const UNKNOWN_INODE: INodeNo = INodeNo(0xffff_ffff);
 
 pub struct FileSystem {
     key: Arc<MasterKey>,
+    layout: Layout,
     /// It is locked while a path is in use, so that no rename changes its meaning. Reads, writes and syncs don't need it.
     tree: Mutex<Tree>,
     files: Mutex<HashMap<FileHandle, OpenFile>>,
@@ -87,9 +89,16 @@ fn entry_response(attributes: FileAttr) -> EntryResponse {
 }
 
 impl FileSystem {
-    pub fn new(directory: PathBuf, key: Arc<MasterKey>) -> FileSystem {
+    pub fn new(directory: PathBuf, key: Arc<MasterKey>, layout: Layout) -> FileSystem {
         let tree = Mutex::new(Tree::new(directory));
-        FileSystem { key, tree, files: Mutex::default(), listings: Mutex::default(), next_handle: AtomicU64::new(1) }
+        FileSystem {
+            key,
+            layout,
+            tree,
+            files: Mutex::default(),
+            listings: Mutex::default(),
+            next_handle: AtomicU64::new(1),
+        }
     }
 
     fn new_handle(&self) -> FileHandle {
@@ -112,10 +121,14 @@ impl FileSystem {
             return Ok(file);
         }
         let path = path?;
-        let file = EncryptedFile::open(File::options().read(true).write(true).open(&path)?, self.key.clone());
+        let stored = File::options().read(true).write(true).open(&path)?;
+        let file = EncryptedFile::open(stored, self.key.clone(), self.layout);
         let file = Arc::new(file.inspect_err(|error| eprintln!("failed to open {}: {error}", path.display()))?);
         if file.has_lost_contents() {
             eprintln!("{} has no header, as after a power loss, and reads as zeros", path.display());
+        }
+        if file.had_damaged_header {
+            eprintln!("{} had a damaged header, and was opened with a copy of it", path.display());
         }
         inode.open_file = Arc::downgrade(&file);
         Ok(file)

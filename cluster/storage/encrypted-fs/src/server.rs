@@ -2,6 +2,7 @@
 
 use crate::cipher::MasterKey;
 use crate::file::EncryptedFile;
+use crate::header::Layout;
 use crate::operations::FileSystem;
 use fuser::asynchronous::AsyncAdapter;
 use fuser::{Config, Session, SessionACL};
@@ -41,13 +42,14 @@ impl Server {
         mount_point: &Path,
         source: &str,
         access: Access,
+        layout: Layout,
     ) -> io::Result<Server> {
         prepare_process()?;
         let mut key = MasterKey([0; 32].into());
         io::stdin().read_exact(key.0.as_mut_slice())?;
         let key = Arc::new(key);
         if let Ok(file) = File::open(directory.join(sample)) {
-            let opened = EncryptedFile::open(file, key.clone());
+            let opened = EncryptedFile::open(file, key.clone(), Layout::Single);
             opened.map_err(|error| io::Error::other(format!("failed to open {sample}: {error}")))?;
         }
         let device = File::options().read(true).write(true).open("/dev/fuse")?;
@@ -62,7 +64,7 @@ impl Server {
         mount(source, mount_point, "fuse", flags, options.as_c_str())?;
         let mut config = Config::default();
         config.n_threads = Some(THREADS);
-        let file_system = AsyncAdapter::on_session_threads(FileSystem::new(directory.to_owned(), key));
+        let file_system = AsyncAdapter::on_session_threads(FileSystem::new(directory.to_owned(), key, layout));
         // The kernel enforces the access.
         Session::from_fd(file_system, device.into(), SessionACL::All, config).map(Server)
     }

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use breakwater_compute_contract::ControlRequest;
 use breakwater_compute_contract::volumes::{Volume, VolumeRequest};
 use breakwater_encrypted_fs::READY_MESSAGE;
+use breakwater_types::formats::INTEGRITY;
 use rustix::mount::{UnmountFlags, unmount};
 use std::fs;
 use std::io::Write;
@@ -44,7 +45,9 @@ pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
     writer.write_all(key.as_slice())?;
     drop(writer);
     create_private_directory(&plain)?;
-    let daemon = Step::ServeEncrypted { directory, mount_point: plain.clone() }.as_daemon(&pid_file, &log)?;
+    let has_redundant_headers = host.formats.active() >= INTEGRITY;
+    let serve = Step::ServeEncrypted { directory, mount_point: plain.clone(), has_redundant_headers };
+    let daemon = serve.as_daemon(&pid_file, &log)?;
     step::run(host, &daemon, reader.into()).await?;
     let deadline = Instant::now() + UNLOCK_TIMEOUT;
     while !is_ready() {

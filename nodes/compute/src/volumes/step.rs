@@ -7,7 +7,7 @@ use super::{copies, device_file, mounting};
 use crate::host::Host;
 use crate::sandbox::{OWN_PROGRAM, open_process, read_pid_file, start_time, watch_readable};
 use anyhow::{Context, Result, bail, ensure};
-use breakwater_encrypted_fs::{Access, Server};
+use breakwater_encrypted_fs::{Access, Layout, Server};
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,7 @@ pub enum Step {
     ServeEncrypted {
         directory: PathBuf,
         mount_point: PathBuf,
+        has_redundant_headers: bool,
     },
     /// Keeps a device's file system frozen until the standard input is closed.
     Freeze {
@@ -110,8 +111,9 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
         Step::RemoveDevice(device) => mounting::remove_device(&device),
         Step::Flush(device) => mounting::flush_fuse(&device),
         Step::ServeFile { image, node, owner } => device_file::serve(&image, &node, owner),
-        Step::ServeEncrypted { directory, mount_point } => {
-            Ok(Server::mount(&directory, IMAGE, &mount_point, "volume", Access::ByPermissions)?.run()?)
+        Step::ServeEncrypted { directory, mount_point, has_redundant_headers } => {
+            let layout = if has_redundant_headers { Layout::Redundant } else { Layout::Single };
+            Ok(Server::mount(&directory, IMAGE, &mount_point, "volume", Access::ByPermissions, layout)?.run()?)
         }
         Step::Freeze { node } => copies::freeze(&node),
         Step::Pause { pid_file } => copies::pause(&pid_file),

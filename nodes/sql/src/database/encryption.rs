@@ -30,7 +30,7 @@ impl Database {
             }
         };
         self.key = Some(key.clone());
-        let mount = Mount::open(&self.folder, &key).await?;
+        let mount = Mount::open(&self.folder, &key, self.host.region.formats.active()).await?;
         self.use_storage(Storage::encrypted(&mount, key));
         self.host.unlocked.lock().insert(self.id.clone(), self.storage.clone());
         self.mount = Some(mount);

@@ -1,7 +1,7 @@
 //! The process that serves a database's file system. It is this program, started under another name.
 
 use super::{CIPHERTEXT, PLAINTEXT, kill_processes_with, source_name};
-use breakwater_encrypted_fs::{Access, Server};
+use breakwater_encrypted_fs::{Access, Layout, Server};
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
@@ -11,8 +11,10 @@ use std::process::ExitCode;
 use std::{fs, io};
 
 pub const NAME: &str = "encrypted-fs";
+/// The second argument, if files are to have copies of their headers.
+pub const REDUNDANT_HEADERS: &str = "--redundant-headers";
 
-/// The argument is the database's folder. Without one, this only tests whether the namespace can be created.
+/// The first argument is the database's folder. Without one, this only tests whether the namespace can be created.
 pub fn main() -> ExitCode {
     let folder = std::env::args_os().nth(1);
     match enter_new_namespace().and_then(|()| folder.map_or(Ok(()), |folder| serve(Path::new(&folder)))) {
@@ -45,7 +47,10 @@ fn serve(folder: &Path) -> io::Result<()> {
     // Under root, PostgreSQL has its own user, and only the namespace restricts access.
     let access = if geteuid().is_root() { Access::Everyone } else { Access::Owner };
     let source = source_name(folder);
-    let server = Server::mount(&folder.join(CIPHERTEXT), "pg/PG_VERSION", &folder.join(PLAINTEXT), &source, access)?;
+    let is_redundant = std::env::args_os().nth(2).is_some_and(|argument| argument == REDUNDANT_HEADERS);
+    let layout = if is_redundant { Layout::Redundant } else { Layout::Single };
+    let mount_point = folder.join(PLAINTEXT);
+    let server = Server::mount(&folder.join(CIPHERTEXT), "pg/PG_VERSION", &mount_point, &source, access, layout)?;
     // The key must not outlive the node. A parent-death signal is unsuitable: it is sent when the thread that
     // started a process exits, and the node's runtime may retire threads that have blocked.
     std::thread::Builder::new().spawn(move || {

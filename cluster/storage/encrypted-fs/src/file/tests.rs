@@ -5,10 +5,16 @@ use rustix::fs::{MemfdFlags, memfd_create};
 /// The unit that a disk writes atomically.
 const DISK_SECTOR_BYTES: usize = 512;
 
+const KEY: [u8; 32] = [7; 32];
+
 fn open(stored: &[u8]) -> EncryptedFile {
+    open_as(stored, Layout::Single)
+}
+
+fn open_as(stored: &[u8], layout: Layout) -> EncryptedFile {
     let file = File::from(memfd_create("stored", MemfdFlags::CLOEXEC).unwrap());
     file.write_all_at(stored, 0).unwrap();
-    EncryptedFile::open(file, Arc::new(MasterKey([7; 32].into()))).unwrap()
+    EncryptedFile::open(file, Arc::new(MasterKey(KEY.into())), layout).unwrap()
 }
 
 fn stored(file: &EncryptedFile) -> Vec<u8> {
@@ -51,7 +57,8 @@ fn random_change(random: &mut StdRng, file: &EncryptedFile, model: &mut Vec<u8>)
 #[test]
 fn a_file_behaves_like_a_vector() {
     for seed in 0..500 {
-        let (random, file, mut model) = (&mut StdRng::seed_from_u64(seed), open(&[]), Vec::new());
+        let layout = if seed % 2 == 0 { Layout::Single } else { Layout::Redundant };
+        let (random, file, mut model) = (&mut StdRng::seed_from_u64(seed), open_as(&[], layout), Vec::new());
         for _ in 0..30 {
             random_change(random, &file, &mut model);
             let (offset, count) = (position(random), position(random));
@@ -112,7 +119,60 @@ fn a_large_file_without_its_header_is_damaged_and_not_empty() {
     let file = open(&[]);
     file.write(UNSYNCED_BYTES_MAX, b"x").unwrap();
     file.stored.write_all_at(&[0; DISK_SECTOR_BYTES], 0).unwrap();
-    assert!(EncryptedFile::open(file.stored, file.key).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData));
+    assert!(is_damaged(read_image(&stored(&file), KEY, Layout::Single)));
+}
+
+fn is_damaged(result: io::Result<Vec<u8>>) -> bool {
+    result.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
+/// The stored bytes of a file that was emptied once, and has the contents `rows`.
+fn image_with_rows(layout: Layout) -> Vec<u8> {
+    let file = open_as(&[], layout);
+    file.write(0, b"earlier").unwrap();
+    file.set_length(0).unwrap();
+    file.write(0, b"rows").unwrap();
+    stored(&file)
+}
+
+#[test]
+fn damage_to_any_sector_of_the_headers_page_is_repaired() {
+    let upgraded = stored(&open_as(&image_with_rows(Layout::Single), Layout::Redundant));
+    for image in [image_with_rows(Layout::Redundant), upgraded] {
+        for (start, byte) in (0..SECTOR_BYTES).step_by(DISK_SECTOR_BYTES).flat_map(|start| [(start, 0), (start, 0xa5)])
+        {
+            let mut damaged = image.clone();
+            damaged[start..][..size_of::<Header>()].fill(byte);
+            let file = open_as(&damaged, Layout::Redundant);
+            assert_eq!((contents(&file), file.had_damaged_header), (b"rows".to_vec(), start == 0));
+            let mut repaired = stored(&file);
+            repaired[if start == 0 { SECTOR_BYTES - DISK_SECTOR_BYTES } else { 0 }..][..DISK_SECTOR_BYTES].fill(0);
+            assert_eq!(read_image(&repaired, KEY, Layout::Redundant).unwrap(), b"rows");
+        }
+    }
+}
+
+#[test]
+fn contents_without_any_header_are_damaged_and_not_zeros() {
+    for layout in [Layout::Single, Layout::Redundant] {
+        let mut image = image_with_rows(layout);
+        assert!(is_damaged(read_image(&image, [8; 32], Layout::Redundant)));
+        image[..SECTOR_BYTES].fill(0);
+        assert!(is_damaged(read_image(&image, KEY, Layout::Redundant)));
+        // After a power loss, a file may have its length and none of its pages.
+        image.fill(0);
+        assert_eq!(read_image(&image, KEY, Layout::Redundant).unwrap(), [0; 4]);
+    }
+}
+
+#[test]
+fn the_extended_attribute_replaces_a_lost_page() {
+    let file = open_as(&[], Layout::Redundant);
+    let has_attributes = rustix::fs::fsetxattr(&file.stored, "user.test", b"", rustix::fs::XattrFlags::empty()).is_ok();
+    file.write(0, b"rows").unwrap();
+    file.stored.write_all_at(&[0; SECTOR_BYTES], 0).unwrap();
+    let reopened = EncryptedFile::open(file.stored, file.key, Layout::Redundant).map(|file| contents(&file));
+    assert!(if has_attributes { reopened.unwrap() == b"rows" } else { is_damaged(reopened) });
 }
 
 #[test]
