@@ -6,6 +6,7 @@
 //! | declare an operation | [`ResourceOperation`], [`operation!`]; [`AddTags`], [`RemoveTags`], [`ListTags`] |
 //! | read, change and list records | [`ServiceContext`] |
 //! | work in the background | [`Task`], [`Pass`] |
+//! | evaluate or expand users' input | [`evaluate`], [`Evaluator`], [`Budget`] |
 //! | call another service | [`Clients`], [`Client`] |
 //! | start a service | [`Platform`] |
 //!
@@ -15,6 +16,7 @@ mod api;
 mod client;
 mod context;
 pub mod crash_guard;
+mod evaluate;
 mod events;
 mod list;
 mod operation;
@@ -33,8 +35,10 @@ mod wire;
 pub mod zones;
 
 pub use api::{Api, Paging, Tagging};
+pub use breakwater_evaluation::{Budget, Evaluator, Exceeded, Limits};
 pub use client::{Attempted, Client, Clients, Connection, Gateway, RoleRequest, ServiceRequest};
 pub use context::{Location, ServiceContext};
+pub use evaluate::evaluate;
 pub use events::{EventRecord, ExpireEvents, Period, event};
 pub use list::{ListQuery, list};
 pub use operation::names::{Action, Names};

@@ -1,13 +1,17 @@
-//! Keeps one stored record from crashing every control node in turn.
+//! Keeps one stored record from crashing or blocking every control node in turn.
 //!
 //! A background task runs its work on each record through [`crate::Pass::process`]. A panic is caught there. A crash of
 //! the whole process, such as a stack overflow or running out of memory, leaves a marker that the restarted node finds.
 //! Both are counted in the control store. After two crashes the record is skipped and reported, until it changes or an
 //! hour has passed; work that completes resets the count.
 //!
+//! A watchdog finds work that hangs without yielding. Its thread is lost until it returns, so its record is set aside
+//! at once. A record that keeps a pass waiting until the pass times out is counted like a crash.
+//!
 //! The guard is global to the process, as a crash is. Before [`start`] the work runs unguarded.
 
 mod markers;
+mod watchdog;
 
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, MetaError, Mirror, Op, Txn};
@@ -16,6 +20,7 @@ use breakwater_types::{Formats, SharedClock, faults};
 use markers::Markers;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -25,6 +30,7 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use watchdog::{Allowance, CHECK_INTERVAL, Watchdog};
 
 /// Followed by the record's own key.
 pub const PREFIX: &[u8] = b"cluster/crashes/";
@@ -37,8 +43,16 @@ const SET_ASIDE_MS: i64 = 3_600_000;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// For one poll of a future, which should take microseconds.
+const POLL: Allowance = Allowance { cpu_time: Duration::from_secs(5), checks: 120 };
+const BLOCKING: Allowance = Allowance { cpu_time: Duration::from_secs(30), checks: 600 };
 
 static GUARD: OnceLock<Guard> = OnceLock::new();
+
+thread_local! {
+    /// The record that this thread is working on.
+    static CURRENT: RefCell<Option<Arc<[u8]>>> = const { RefCell::new(None) };
+}
 
 /// Stored under [`PREFIX`].
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -55,11 +69,13 @@ impl Crashes {
 
 enum Outcome {
     Crashed(Vec<u8>),
+    Hung(Vec<u8>),
     Completed(Vec<u8>),
 }
 
 struct Guard {
     markers: Markers,
+    watchdog: Watchdog,
     crashes: Arc<Mirror>,
     clock: SharedClock,
     outcomes: mpsc::UnboundedSender<Outcome>,
@@ -91,13 +107,22 @@ impl Guard {
     }
 
     /// Runs work that doesn't yield. None if it panicked.
-    fn step<T>(&self, key: &[u8], work: impl FnOnce() -> T) -> Option<T> {
+    fn step<T>(&self, key: &Arc<[u8]>, allowance: Allowance, work: impl FnOnce() -> T) -> Option<T> {
         let _marker = self.markers.set(key);
-        catch_unwind(AssertUnwindSafe(work)).inspect_err(|_| self.crashed(key)).ok()
+        let _watch = self.watchdog.watch(key.clone(), allowance);
+        let outer = CURRENT.replace(Some(key.clone()));
+        let output = catch_unwind(AssertUnwindSafe(work));
+        CURRENT.set(outer);
+        output.inspect_err(|_| self.crashed(key)).ok()
+    }
+
+    fn hung(&self, key: &[u8]) {
+        tracing::error!(record = %String::from_utf8_lossy(key), "a background task hangs on this record, setting it aside");
+        let _ = self.outcomes.send(Outcome::Hung(key.to_vec()));
     }
 
     fn crashed(&self, key: &[u8]) {
-        tracing::error!(record = %String::from_utf8_lossy(key), "a background task crashed on this record");
+        tracing::error!(record = %String::from_utf8_lossy(key), "a background task crashed or timed out on this record");
         self.retry_at.lock().insert(key.to_vec(), Instant::now() + RETRY_DELAY);
         // The receiver lives as long as the runtime.
         let _ = self.outcomes.send(Outcome::Crashed(key.to_vec()));
@@ -138,11 +163,12 @@ pub(crate) async fn guarded<F: Future>(task: &'static str, key: &[u8], revision:
     if !guard.admits(key, revision) {
         return Guarded::Skipped;
     }
-    if guard.step(key, || fault_point(task)).is_none() {
+    let key = &Arc::from(key);
+    if guard.step(key, POLL, || fault_point(task)).is_none() {
         return Guarded::Panicked;
     }
     let mut work = pin!(work);
-    let guarded = std::future::poll_fn(|cx| match guard.step(key, || work.as_mut().poll(cx)) {
+    let guarded = std::future::poll_fn(|cx| match guard.step(key, POLL, || work.as_mut().poll(cx)) {
         Some(poll) => poll.map(Some),
         None => Poll::Ready(None),
     });
@@ -163,8 +189,30 @@ pub fn run_blocking<T>(task: &'static str, key: &[u8], revision: u64, work: impl
     if !guard.admits(key, revision) {
         return None;
     }
-    guard.step(key, || fault_point(task))?;
-    guard.step(key, work).inspect(|_| guard.completed(key))
+    let key = &Arc::from(key);
+    guard.step(key, BLOCKING, || fault_point(task))?;
+    guard.step(key, BLOCKING, work).inspect(|_| guard.completed(key))
+}
+
+pub(crate) fn current_record() -> Option<Arc<[u8]>> {
+    CURRENT.with_borrow(Clone::clone)
+}
+
+/// Runs an evaluation that the work on a record has sent to this thread. Its caller handles a panic.
+pub(crate) fn evaluate_for<T>(record: Option<Arc<[u8]>>, cpu_time_max: Duration, work: impl FnOnce() -> T) -> T {
+    let Some((guard, key)) = GUARD.get().zip(record) else { return work() };
+    let _marker = guard.markers.set(&key);
+    // Only work that ignores its deadline hangs. It may wait for input for any time.
+    let allowance = Allowance { cpu_time: cpu_time_max.saturating_add(POLL.cpu_time), checks: u32::MAX };
+    let _watch = guard.watchdog.watch(key, allowance);
+    work()
+}
+
+/// Counts the timeout of a pass against the record that it was waiting for.
+pub(crate) fn timed_out(key: &[u8]) {
+    if let Some(guard) = GUARD.get() {
+        guard.crashed(key);
+    }
 }
 
 /// Whether a record is set aside, for tasks that can give up on it.
@@ -175,18 +223,20 @@ pub fn is_set_aside(key: &[u8]) -> bool {
         .is_some_and(|crashes| crashes.count >= CRASHES_MAX)
 }
 
-/// Describes each record that is set aside.
+/// Describes each record that is set aside, and the work that hangs on this node.
 pub fn problems() -> Vec<String> {
     let Some(guard) = GUARD.get() else { return Vec::new() };
     let describe = |stored: Arc<breakwater_meta::Entry>| {
-        let crashes = from_stored::<Crashes>(&stored.value).ok().filter(|crashes| crashes.count >= CRASHES_MAX)?;
+        from_stored::<Crashes>(&stored.value).ok().filter(|crashes| crashes.count >= CRASHES_MAX)?;
         Some(format!(
-            "{} is set aside after crashing its background task {} times; change or delete the resource, or wait for the hourly retry",
+            "{} is set aside because its background task crashes or hangs on it; change or delete the resource, \
+             or wait for the hourly retry",
             String::from_utf8_lossy(&stored.key[PREFIX.len()..]).escape_debug(),
-            crashes.count
         ))
     };
-    guard.crashes.scan_prefix(PREFIX).into_iter().filter_map(describe).collect()
+    let hangs = |key: Arc<[u8]>| format!("a background task hangs on {}", String::from_utf8_lossy(&key).escape_debug());
+    let set_aside = guard.crashes.scan_prefix(PREFIX).into_iter().filter_map(describe);
+    set_aside.chain(guard.watchdog.hanging().into_iter().map(hangs)).chain(breakwater_evaluation::overdue()).collect()
 }
 
 /// Starts guarding, and counts the crash that ended the previous process. `crashes` is a filled mirror of [`PREFIX`].
@@ -199,12 +249,24 @@ pub fn start(
 ) -> std::io::Result<()> {
     let (markers, suspects) = Markers::open(markers)?;
     let (outcomes, receiver) = mpsc::unbounded_channel();
-    let guard = GUARD.get_or_init(|| Guard { markers, crashes, clock, outcomes, retry_at: Mutex::default() });
+    let watchdog = Watchdog::default();
+    let guard = GUARD.get_or_init(|| Guard { markers, watchdog, crashes, clock, outcomes, retry_at: Mutex::default() });
     if !suspects.iter().any(|key| key == INJECTED) {
         suspects.iter().for_each(|key| guard.crashed(key));
     }
-    tokio::spawn(store_outcomes(guard, receiver, meta, formats));
+    // Work that hangs may occupy every worker of the node's runtime.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.spawn(find_hangs(guard));
+    let thread = std::thread::Builder::new().name("crash-guard".to_owned());
+    thread.spawn(move || runtime.block_on(store_outcomes(guard, receiver, meta, formats)))?;
     Ok(())
+}
+
+async fn find_hangs(guard: &Guard) {
+    loop {
+        tokio::time::sleep(breakwater_net::idle::aligned(CHECK_INTERVAL)).await;
+        guard.watchdog.check().iter().for_each(|key| guard.hung(key));
+    }
 }
 
 async fn store_outcomes(
@@ -218,7 +280,8 @@ async fn store_outcomes(
         let stored = match outcome {
             // During an upgrade only the delay between attempts protects the region.
             _ if formats.active() < RECOVERY => Ok(()),
-            Ok(Some(Outcome::Crashed(key))) => count(&meta, &guard.clock, crashes_key(&key)).await,
+            Ok(Some(Outcome::Crashed(key))) => count(&meta, &guard.clock, crashes_key(&key), 1).await,
+            Ok(Some(Outcome::Hung(key))) => count(&meta, &guard.clock, crashes_key(&key), CRASHES_MAX).await,
             Ok(Some(Outcome::Completed(key))) => reset(&meta, &key, vec![]).await,
             Ok(None) => return,
             Err(_timeout) => expire(&meta, &guard.crashes).await,
@@ -229,12 +292,12 @@ async fn store_outcomes(
     }
 }
 
-async fn count(meta: &MetaClient, clock: &SharedClock, key: Vec<u8>) -> Result<(), MetaError> {
+async fn count(meta: &MetaClient, clock: &SharedClock, key: Vec<u8>, added: u32) -> Result<(), MetaError> {
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     loop {
         let stored = meta.get(&key, deadline).await?;
         let before: Crashes = stored.as_ref().and_then(|stored| from_stored(&stored.value).ok()).unwrap_or_default();
-        let crashes = Crashes { count: before.count.saturating_add(1), last_unix_ms: clock.unix_ms() };
+        let crashes = Crashes { count: before.count.saturating_add(added), last_unix_ms: clock.unix_ms() };
         let txn = Txn {
             compares: vec![Compare::ModRevision(key.clone(), stored.map_or(0, |stored| stored.mod_revision))],
             success: vec![Op::put(key.clone(), to_stored(&crashes).map_err(MetaError::Invalid)?)],

@@ -246,6 +246,9 @@ impl Schedule {
             task.run(pass).await
         });
         let outcome = tokio::time::timeout(self.timeout, work.catch_unwind()).await;
+        if outcome.is_err() {
+            pass.blame_timeout(self.timeout);
+        }
         let is_aborted = !matches!(outcome, Ok(Ok(_)));
         if is_aborted {
             task.reset();

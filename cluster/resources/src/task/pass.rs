@@ -102,11 +102,20 @@ impl Drop for Worker {
 pub struct Pass {
     shared: Arc<Shared>,
     next_delay: Mutex<Option<Duration>>,
+    /// The records whose work has begun and not completed, with the time when it began.
+    unfinished: Mutex<BTreeMap<Vec<u8>, Instant>>,
 }
 
 impl Pass {
     pub(super) fn new(shared: Arc<Shared>) -> Pass {
-        Pass { shared, next_delay: Mutex::default() }
+        Pass { shared, next_delay: Mutex::default(), unfinished: Mutex::default() }
+    }
+
+    /// Counts the pass's timeout against each record that took most of its time.
+    pub(super) fn blame_timeout(&self, timeout: Duration) {
+        for (key, _) in self.unfinished.lock().iter().filter(|(_, began)| began.elapsed() > timeout / 2) {
+            crash_guard::timed_out(key);
+        }
     }
 
     /// Publishes the pass's problems, and returns the delay that the task asked for.
@@ -166,7 +175,7 @@ impl Pass {
     }
 
     /// Does the work on one record, and returns whether it succeeded. An error or a panic is logged and reported, and a
-    /// record that keeps crashing is set aside ([`crash_guard`]). `point` is the name of a fault point, as
+    /// record that keeps crashing, or hangs, is set aside ([`crash_guard`]). `point` is the name of a fault point, as
     /// `task.stack`.
     pub fn process<'p>(
         &'p self,
@@ -174,7 +183,22 @@ impl Pass {
         (key, revision): (&'p [u8], u64),
         work: impl Future<Output = Result<(), TaskError>> + Send + 'p,
     ) -> BoxFuture<'p, bool> {
-        Box::pin(self.shared.process(point, key, revision, Box::pin(work)))
+        self.process_boxed(point, key, revision, Box::pin(work))
+    }
+
+    fn process_boxed<'p>(
+        &'p self,
+        point: &'static str,
+        key: &'p [u8],
+        revision: u64,
+        work: Work<'p>,
+    ) -> BoxFuture<'p, bool> {
+        Box::pin(async move {
+            self.unfinished.lock().insert(key.to_vec(), Instant::now());
+            let succeeded = self.shared.process(point, key, revision, work).await;
+            self.unfinished.lock().remove(key);
+            succeeded
+        })
     }
 
     /// Like [`Pass::process`], in a worker that outlives the pass. It does nothing if the record has a worker already.
