@@ -36,7 +36,9 @@ impl Network {
         };
         let caches = settings.caches.own_addresses().map(|address| address.to_string());
         let databases = settings.databases.own_addresses().map(|address| address.to_string());
-        let names: Vec<String> = settings.front_names.iter().cloned().chain(caches).chain(databases).collect();
+        let mut names: Vec<String> = settings.front_names.iter().cloned().chain(caches).chain(databases).collect();
+        // Instances reach the front door at this address.
+        names.push(breakwater_compute_contract::networks::API_ADDRESS.to_string());
         let ca = Arc::new(load_ca(&joining)?.with_front_names(&names)?);
         let certificate = joining.control_credentials(&ca)?;
         tokio::spawn(joining.clone().keep_renewed(certificate.clone(), Some(ca.clone())));
