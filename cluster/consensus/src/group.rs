@@ -1,14 +1,15 @@
 //! One replica of one group, as its node sees it.
 
-use crate::heartbeats::Suspension;
+use crate::elections::Elections;
 use crate::keys::KeyPrefix;
 use crate::log::GroupLog;
 use crate::machine::State;
-use crate::network::{Addressed, Request, decode, encode};
+use crate::network::{Request, decode, encode, encode_request};
 use crate::repair::{self, Seen, Step};
 use crate::types::{Command, LeaderId, Member, Raft, TypeConfig};
 use crate::upload::RateLimit;
 use breakwater_build::boxed;
+use breakwater_runtime::slowdown;
 use breakwater_storage::Engine;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{GroupId, NodeName};
@@ -116,7 +117,7 @@ pub struct MemberStatus {
 /// Without a quorum a change would wait for ever.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// A member that lags by no more has caught up: the rest comes with the next message or two.
-const CAUGHT_UP_ENTRIES: u64 = 100;
+pub(crate) const CAUGHT_UP_ENTRIES: u64 = 100;
 /// A member that was heard within this time is up: more than a few heartbeats, and a pause of the scheduler.
 const HEARD_LATELY: Duration = Duration::from_millis(1_500);
 /// What a member has to answer before it is handed leadership.
@@ -156,7 +157,7 @@ pub struct Group {
     pub(crate) had_log: bool,
     /// Of all groups of the process.
     pub(crate) proposals: Arc<AtomicU64>,
-    pub(crate) suspension: Arc<Suspension>,
+    pub(crate) elections: Arc<Elections>,
     /// Starts the process's heartbeat timer.
     pub(crate) woken: Arc<tokio::sync::Notify>,
 }
@@ -263,31 +264,28 @@ impl Group {
                 acked().is_some_and(|ago| ago < recent)
                     || metrics.membership_config.membership().voter_ids().all(|id| id == metrics.id)
             }
-            (ServerState::Leader, false) => self.reaches_quorum(&metrics, true),
+            (ServerState::Leader, false) => self.reaches_quorum(&metrics),
             (_, true) => {
                 let heard = self.heard_ms.load(Ordering::Relaxed);
-                heard != NEVER && self.born.elapsed() < Duration::from_millis(heard) + recent
+                heard != NEVER && self.born.elapsed() < Duration::from_millis(heard) + slowdown::stretch(recent)
             }
             (_, false) => self.rests_under.lock().as_ref().is_some_and(|leader| self.answers(leader)),
         }
     }
 
     /// Whether the nodes of a quorum have responded to anything lately.
-    fn reaches_quorum(&self, metrics: &RaftMetrics<TypeConfig>, counts_itself: bool) -> bool {
+    fn reaches_quorum(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         let membership = metrics.membership_config.membership();
         let up = |id: &u64| match *id == metrics.id {
-            true => counts_itself,
+            true => true,
             false => membership.get_node(id).is_some_and(|member| self.answers(&member.name)),
         };
         let configs = membership.get_joint_config();
         configs.iter().all(|voters| voters.iter().filter(|id| up(id)).count() * 2 > voters.len())
     }
 
-    /// Whether this leader has no lease although enough other nodes respond to elect a successor without it.
-    pub(crate) fn is_answered_late(&self) -> bool {
-        let metrics = self.metrics.borrow_watched();
-        let acked = metrics.last_quorum_acked.map(|acked| openraft::Instant::elapsed(&acked.into_inner()));
-        acked.is_none_or(|ago| ago >= self.lease) && self.reaches_quorum(&metrics, false)
+    pub(crate) fn apply_election_backoff(&self) {
+        self.raft.runtime_config().elect(self.elections.is_allowed());
     }
 
     /// The commands that this replica has in its log and hasn't applied: what they change may have been acknowledged. None
@@ -302,7 +300,7 @@ impl Group {
 
     /// Whether a node gave a sign of life lately.
     fn answers(&self, node: &NodeName) -> bool {
-        self.transport.heard(node).borrow().is_some_and(|at| at.elapsed() < SILENT)
+        self.transport.heard(node).borrow().is_some_and(|at| at.elapsed() < slowdown::stretch(SILENT))
     }
 
     /// Ends when leader or term differ from `seen`, or this replica stops.
@@ -330,7 +328,8 @@ impl Group {
         if let Some(lead) = self.lead_by_lease() {
             return Ok(lead);
         }
-        let option = LinearizerOption::new(Some(self.lease), true).with_wait_timeout(self.read_wait);
+        // openraft would measure the lease on the slowed clock, so it has to wait for a new heartbeat.
+        let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.read_wait);
         let linearizer = match self.raft.get_read_linearizer(option).await {
             Ok(linearizer) => linearizer,
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
@@ -353,7 +352,7 @@ impl Group {
         // One borrow: what it says was true at one moment.
         let metrics = self.metrics.borrow_watched();
         let acked = metrics.last_quorum_acked.filter(|_| metrics.state == ServerState::Leader)?;
-        if openraft::Instant::elapsed(&acked.into_inner()) >= self.lease
+        if acked.into_inner().real().elapsed() >= self.lease
             || metrics.current_term <= self.handed_over.load(Ordering::SeqCst)
         {
             return None;
@@ -575,11 +574,11 @@ impl Group {
             if !is_current() {
                 return Err("the desired members or the leader changed".to_owned());
             }
-            let step = tokio::time::timeout(CHANGE_MAX, self.repair(wanted)).await;
+            let step = tokio::time::timeout(CHANGE_MAX + slowdown::grace(), self.repair(wanted)).await;
             match step.map_err(|_| "a change of members got no quorum in time".to_owned())?? {
                 Step::Settled => return Ok(()),
                 // A moment ago it may not have been seen yet that the last step was done.
-                Step::Wait(why) if moved.elapsed() > HEARD_LATELY * 2 => return Err(why),
+                Step::Wait(why) if moved.elapsed() > slowdown::stretch(HEARD_LATELY * 2) => return Err(why),
                 Step::Wait(_) => {}
                 // However long that takes: it answers, and what it lacks is on the way.
                 Step::Learning(_) | Step::AddLearner(..) | Step::RemoveLearner(_) | Step::SetVoters(_) => {
@@ -609,7 +608,7 @@ impl Group {
     }
 
     #[boxed]
-    async fn transfer(&self, to: &NodeName, lag_max: u64) -> Result<(), String> {
+    pub(crate) async fn transfer(&self, to: &NodeName, lag_max: u64) -> Result<(), String> {
         self.wake();
         let id = self
             .voters()
@@ -646,6 +645,7 @@ impl Group {
                 let answer = self.raft.append_entries(append).await;
                 if matches!(&answer, Ok(answer) if !matches!(answer, AppendEntriesResponse::HigherVote(_))) {
                     self.heard_ms.store(self.born.elapsed().as_millis() as u64, Ordering::Relaxed);
+                    self.elections.record_leader();
                 }
                 shaped(answer)
             }
@@ -665,6 +665,7 @@ impl Group {
                 self.wake();
                 shaped(self.raft.handle_transfer_leader(transfer).await)
             }
+            Request::HasFastQuorum => encode(&self.has_fast_quorum().await),
             Request::Rest { term, last_index } => {
                 let have = self.raft.metrics().borrow_watched().last_log_index;
                 let agreed = self.leader().term == term && !self.is_leader() && have == Some(last_index);
@@ -695,7 +696,7 @@ impl Group {
         let deadline = Instant::now() + Duration::from_millis(500);
         for (to, member) in self.member_ids().into_iter().filter(|(_, name)| *name != me) {
             let kind = Kind::Raft;
-            let Ok(payload) = encode(&Addressed { to, request: Request::Rest { term, last_index } }) else {
+            let Ok(payload) = encode_request(to, Request::Rest { term, last_index }) else {
                 return self.wake();
             };
             let answer = self.transport.call(&member, kind, self.id.0, payload, deadline).await;

@@ -1,14 +1,16 @@
 //! All groups of a process.
 
+use crate::elections::Elections;
 use crate::group::{Group, NEVER, Progress};
-use crate::heartbeats::{Suspension, send_heartbeats};
+use crate::heartbeats::send_heartbeats;
 use crate::keys::{group_range, owner};
 use crate::log::{GroupLog, io_error};
 use crate::machine::{Machine, State, StateMachine};
-use crate::network::{Addressed, Network, SnapshotHeader, decode, encode};
+use crate::network::{Addressed, Network, SnapshotHeader, decode, decode_request, encode};
 use crate::snapshot::{Snapshot, Staged};
 use crate::types::{Member, Raft};
 use breakwater_build::boxed;
+use breakwater_runtime::spawn_priority;
 use breakwater_storage::{Batch, Direction, Engine, KeyRange, LogStore, StorageError};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport, Upload, UploadHandler};
 use breakwater_types::{GroupId, NodeKind, NodeName, RaftNodeId, stable_hash};
@@ -30,6 +32,7 @@ const LOGS_EVERY: Duration = Duration::from_secs(1);
 /// Between two chunks of a snapshot that is being received.
 const CHUNK_WAIT: Duration = Duration::from_secs(15);
 
+/// The times are those of a quiet machine: see [`crate::clock`].
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub heartbeat_ms: u64,
@@ -133,10 +136,10 @@ impl Groups {
         });
         transport.register(Kind::Raft, peers, Arc::new(Messages(groups.clone())));
         transport.register_upload(Kind::Snapshot, peers, Arc::new(Messages(groups.clone())));
-        tokio::spawn(groups.clone().watch_rest());
+        spawn_priority(groups.clone().watch_rest());
         tokio::spawn(shorten_logs(Arc::downgrade(&groups)));
         let interval = Duration::from_millis(groups.settings.heartbeat_ms);
-        tokio::spawn(send_heartbeats(Arc::downgrade(&groups), groups.woken.clone(), interval));
+        spawn_priority(send_heartbeats(Arc::downgrade(&groups), groups.woken.clone(), interval));
         groups
     }
 
@@ -256,16 +259,18 @@ impl Groups {
         // It is validated with the interval at which heartbeats are really sent.
         let config = config.validate().map_err(|e| StartError::Raft(id, e.to_string()))?;
         let config = Arc::new(openraft::Config { heartbeat_interval: self.settings.heartbeat_timeout_ms, ..config });
-        let suspension = Arc::new(Suspension::default());
+        let bounds = self.log.bounds(id);
+        // After a snapshot a log may be empty.
+        let had_log = bounds.last.is_some() || bounds.purged > 0;
+        // A replica that may have granted a lease doesn't stand for election while that may be alive.
+        let first_election_delay = Duration::from_millis(if had_log { self.settings.election_ms_max } else { 0 });
+        let elections = Arc::new(Elections::new(Instant::now() + first_election_delay));
         let network = Network {
             group: id,
             transport: self.transport.clone(),
             uploads: state.uploads.clone(),
-            suspension: suspension.clone(),
+            elections: elections.clone(),
         };
-        let bounds = self.log.bounds(id);
-        // After a snapshot a log may be empty.
-        let had_log = bounds.last.is_some() || bounds.purged > 0;
         let log = GroupLog::new(id, self.log.clone());
         let raft = Raft::new(member, config, network, log.clone(), Machine { state: state.clone() })
             .await
@@ -301,20 +306,10 @@ impl Groups {
             rests_under: parking_lot::Mutex::new(None),
             had_log,
             proposals: self.proposals.clone(),
-            suspension,
+            elections,
             woken: self.woken.clone(),
         });
-        if had_log {
-            // Nor does a replica that may have granted a lease stand for election while that may be alive.
-            group.raft.runtime_config().elect(false);
-            let (starting, wait) = (Arc::downgrade(&group), group.read_wait);
-            tokio::spawn(async move {
-                tokio::time::sleep(wait).await;
-                if let Some(group) = starting.upgrade() {
-                    group.raft.runtime_config().elect(true);
-                }
-            });
-        }
+        group.apply_election_backoff();
         self.groups.write().insert(id, group.clone());
         self.woken.notify_one();
         Ok(group)
@@ -407,7 +402,7 @@ impl Handler for Messages {
         Box::pin(async move {
             let id = GroupId(call.group);
             let group = self.0.get(id).ok_or_else(|| (Refusal::Unhandled, format!("no replica of {id} here")))?;
-            let Addressed { to, request } = decode(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let Addressed { to, request } = decode_request(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             check_recipient(&group, to)?;
             group.answer(request).await.map_err(|e| (Refusal::Failed, e))
         })

@@ -5,77 +5,70 @@
 
 use crate::group::Group;
 use crate::groups::Groups;
+use breakwater_runtime::slowdown;
 use breakwater_types::GroupId;
 use futures::FutureExt;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// A leader whose heartbeats are answered too late for so long gives way to another.
-const LATE_MAX: Duration = Duration::from_millis(1_500);
-/// Long enough for the followers' lease and election timeout to pass, and for them to vote.
-const SUSPENSION: Duration = Duration::from_millis(1_500);
+/// A leader whose links to all followers are slow looks for a better placed successor this often.
+const SUCCESSOR_SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 /// While all groups rest, the timer only checks whether the process still has them.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// While it lasts, a leader sends nothing to its followers.
+/// What the timer remembers of a leader that is awake.
 #[derive(Default)]
-pub(crate) struct Suspension(Mutex<Option<Instant>>);
-
-impl Suspension {
-    pub(crate) fn is_active(&self) -> bool {
-        self.0.lock().is_some_and(|until| Instant::now() < until)
-    }
-
-    fn start(&self) {
-        *self.0.lock() = Some(Instant::now() + SUSPENSION);
-    }
-
-    /// Another replica leads, so there is nothing to wait for.
-    fn end(&self) {
-        *self.0.lock() = None;
-    }
+struct Leadership {
+    /// Since when no quorum has acknowledged it in time.
+    late_since: Option<Instant>,
+    /// Since when it has been remote, or when it last looked for a successor.
+    remote_since: Option<Instant>,
 }
 
 /// Runs until the groups are dropped. `woken` is notified when a group is started or wakes.
 pub(crate) async fn send_heartbeats(groups: Weak<Groups>, woken: Arc<Notify>, interval: Duration) {
-    let mut late_since = HashMap::new();
+    let mut leaders: HashMap<GroupId, Leadership> = HashMap::new();
     loop {
         let Some(mut awake) = groups.upgrade().map(|groups| groups.all()) else { return };
         awake.retain(|group| group.is_awake());
-        late_since = awake.iter().filter_map(|group| Some((group.id, beat(group, &late_since)?))).collect();
+        // The heartbeats report this delay, so the followers' timeouts are stretched twice as much as their interval.
+        let factor = slowdown::factor_of(slowdown::measure().own_delay() / 2);
+        let mut previous = std::mem::take(&mut leaders);
+        for group in &awake {
+            group.apply_election_backoff();
+            if group.is_leader() {
+                let mut leadership = previous.remove(&group.id).unwrap_or_default();
+                beat(group, &mut leadership);
+                leaders.insert(group.id, leadership);
+            }
+        }
         let is_idle = awake.is_empty();
         drop(awake);
         match is_idle {
             true => drop(tokio::time::timeout(IDLE_INTERVAL, woken.notified()).await),
-            false => tokio::time::sleep(interval).await,
+            false => tokio::time::sleep(interval.mul_f64(factor)).await,
         }
     }
 }
 
-/// Sends a leader's heartbeat. Returns since when its heartbeats have been answered too late, if they are.
-fn beat(group: &Group, late_since: &HashMap<GroupId, Instant>) -> Option<Instant> {
-    if !group.is_leader() {
-        group.suspension.end();
-        return None;
-    }
-    if group.suspension.is_active() {
-        return None;
-    }
+fn beat(group: &Arc<Group>, leadership: &mut Leadership) {
+    group.elections.record_leader();
     // A replica whose queue is full skips a heartbeat, so that it doesn't delay the other groups.
     let _ = tokio::task::unconstrained(group.raft.trigger().heartbeat()).now_or_never();
-    if !group.is_answered_late() {
-        return None;
+    let now = Instant::now();
+    leadership.late_since = group.is_acknowledged_late().then(|| leadership.late_since.unwrap_or(now));
+    // A follower responds only after its disk has, which the transport's pings don't measure.
+    if let Some(since) = leadership.late_since
+        && let Some(reached) = group.quorum_reached_at().filter(|reached| *reached > since)
+    {
+        slowdown::record_round_trip(reached - since);
     }
-    let since = late_since.get(&group.id).copied().unwrap_or_else(Instant::now);
-    if since.elapsed() < LATE_MAX {
-        return Some(since);
+    leadership.remote_since = group.is_remote().then(|| leadership.remote_since.unwrap_or(now));
+    if leadership.remote_since.is_some_and(|since| now - since >= SUCCESSOR_SEARCH_INTERVAL) {
+        leadership.remote_since = Some(now);
+        tokio::spawn(group.clone().yield_to_better_placed());
     }
-    // It can't serve without a lease, and followers that hear from it would never elect another.
-    tracing::warn!(group = %group.id, "heartbeats are answered too late, pausing them so that another replica can lead");
-    group.suspension.start();
-    None
 }

@@ -12,11 +12,14 @@
 //! - A command proposed under a [`Lead`] is appended by that very leadership or not at all.
 //! - A message names the member it is for: a node that lost its disk never answers as its former self.
 //! - What one member stored is never opened as another ([`Groups::start_as`]).
+//! - Raft runs on the priority runtime, by a clock that is never faster than real time ([`clock`]).
 //! - A replica whose log or store fails stops, says so in [`Group::status`], and acknowledges nothing more.
 //!
 //! Start reading at [`Groups`]; resting groups are in [`rest`].
 
+mod clock;
 mod coalesce;
+mod elections;
 mod group;
 mod groups;
 mod heartbeats;
@@ -29,6 +32,7 @@ mod network;
 mod rebuild;
 mod repair;
 mod rest;
+mod slow_links;
 mod snapshot;
 mod types;
 mod upload;

@@ -2,9 +2,10 @@
 
 use crate::keys::{KeyPrefix, POINTER_GENERATION, generation_range, group_range, pointer};
 use crate::log::io_error;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Snapshot, Staged};
 use crate::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::upload::Uploads;
+use breakwater_runtime::workers;
 use breakwater_storage::{Batch, Engine, StorageError};
 use breakwater_types::{GroupId, faults};
 use bytes::Bytes;
@@ -140,6 +141,30 @@ impl State {
         Ok((meta, Snapshot::Local { view: Arc::from(view), prefix: *prefix }))
     }
 
+    /// Makes a received snapshot the state. Blocks for the disk.
+    fn install(&self, staged: Staged, applied: AppliedRecord) -> io::Result<()> {
+        let prefix = KeyPrefix::new(self.group, staged.generation);
+        let mut batch = Batch::default();
+        batch.put(prefix.applied(), encode_applied(&applied)?);
+        let mut value = vec![FORMAT];
+        value.extend_from_slice(&staged.generation.to_be_bytes());
+        batch.put(pointer(self.group), value);
+        // From here on the pointer may name it: what isn't used after all, the next start removes.
+        staged.keep();
+        {
+            let mut current = self.prefix.lock();
+            // What was staged is durable already; the flip has to be before the log before it is purged.
+            self.store.write(&batch).map_err(io_error)?;
+            faults::point("machine.snapshot_flipped").map_err(io::Error::other)?;
+            self.store.sync().map_err(io_error)?;
+            *current = prefix;
+            *self.applied.lock() = applied.clone();
+        }
+        self.app.open(&*self.store, &prefix).map_err(io_error)?;
+        self.app.applied(applied.log_id.map_or(0, |id| id.index));
+        self.drop_other_generations()
+    }
+
     /// A generation that nobody uses, for a snapshot that arrives.
     pub(crate) fn next_generation(&self, last: u32) -> u32 {
         let next = last.max(self.prefix().generation()) + 1;
@@ -247,26 +272,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
             return Err(io::Error::other("a local snapshot can't be installed"));
         };
         let applied = AppliedRecord { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
-        let prefix = KeyPrefix::new(self.state.group, staged.generation);
-        let mut batch = Batch::default();
-        batch.put(prefix.applied(), encode_applied(&applied)?);
-        let mut value = vec![FORMAT];
-        value.extend_from_slice(&staged.generation.to_be_bytes());
-        batch.put(pointer(self.state.group), value);
-        // From here on the pointer may name it: what isn't used after all, the next start removes.
-        staged.keep();
-        {
-            let mut current = self.state.prefix.lock();
-            // What was staged is durable already; the flip has to be before the log before it is purged.
-            self.state.store.write(&batch).map_err(io_error)?;
-            faults::point("machine.snapshot_flipped").map_err(io::Error::other)?;
-            self.state.store.sync().map_err(io_error)?;
-            *current = prefix;
-            *self.state.applied.lock() = applied.clone();
-        }
-        self.state.app.open(&*self.state.store, &prefix).map_err(io_error)?;
-        self.state.app.applied(applied.log_id.map_or(0, |id| id.index));
-        self.state.drop_other_generations()
+        // It syncs, loads and deletes, which would hold up the heartbeats of all groups.
+        let state = self.state.clone();
+        workers().spawn_blocking(move || state.install(staged, applied)).await.map_err(io::Error::other)?
     }
 
     async fn get_current_snapshot(

@@ -1,10 +1,11 @@
 //! Raft's messages over the transport.
 
 use crate::coalesce::Coalesced;
-use crate::heartbeats::Suspension;
+use crate::elections::Elections;
 use crate::snapshot::{Snapshot, chunks};
 use crate::types::{Member, SnapshotMeta, TypeConfig, Vote};
 use crate::upload::Uploads;
+use breakwater_runtime::slowdown;
 use breakwater_transport::{CallError, Kind, Transport};
 use breakwater_types::{GroupId, NodeName};
 use bytes::Bytes;
@@ -39,6 +40,8 @@ pub(crate) enum Request {
         term: u64,
         last_index: u64,
     },
+    /// Whether the replica would be a faster leader. Builds before format 9 can't read it, which counts as no.
+    HasFastQuorum,
 }
 
 /// A node that lost its disk comes back under its old name and a new id: what was meant for the old one must not be
@@ -68,6 +71,41 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, 
     }
 }
 
+/// While the sender is slow, its delay in milliseconds follows the request: it then sends heartbeats less often. Builds
+/// before format 9 ignore that.
+pub(crate) fn encode_request(to: u64, request: Request) -> Result<Bytes, String> {
+    let addressed = Addressed { to, request };
+    match slowdown::measure().own_delay().as_millis() as u32 {
+        0 => encode(&addressed),
+        delay_ms => encode(&(addressed, delay_ms)),
+    }
+}
+
+pub(crate) fn decode_request(bytes: &[u8]) -> Result<Addressed, String> {
+    let Some((&FORMAT, rest)) = bytes.split_first() else { return Err("a message of an unknown format".to_owned()) };
+    let (addressed, rest) = postcard::take_from_bytes(rest).map_err(|e| e.to_string())?;
+    if let Ok(delay_ms) = postcard::from_bytes::<u32>(rest) {
+        slowdown::record_reported(Duration::from_millis(delay_ms.into()));
+    }
+    Ok(addressed)
+}
+
+/// Records how long a vote took, or had taken when openraft gave it up, so that the next one has more time. A vote waits
+/// for the voter's disk, which the transport's pings don't measure.
+struct VoteTimer<'a> {
+    client: &'a Client,
+    began: Instant,
+}
+
+impl Drop for VoteTimer<'_> {
+    fn drop(&mut self) {
+        let is_alive = self.client.transport.heard(&self.client.target).borrow().is_some_and(|at| at > self.began);
+        if is_alive {
+            slowdown::record_round_trip(self.began.elapsed());
+        }
+    }
+}
+
 /// For one message with entries and its answer: at 1 Mbit/s the largest of those read at once take as long. A peer that has
 /// gone is noticed sooner, by its silence.
 const ENTRIES_TTL: Duration = Duration::from_secs(10);
@@ -78,7 +116,7 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<Transport>,
     pub(crate) uploads: Arc<Uploads>,
-    pub(crate) suspension: Arc<Suspension>,
+    pub(crate) elections: Arc<Elections>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -86,8 +124,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         let (transport, uploads) = (self.transport.clone(), self.uploads.clone());
-        let suspension = self.suspension.clone();
-        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads, suspension }
+        let elections = self.elections.clone();
+        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads, elections }
     }
 }
 
@@ -97,7 +135,7 @@ pub(crate) struct Client {
     target: NodeName,
     transport: Arc<Transport>,
     uploads: Arc<Uploads>,
-    suspension: Arc<Suspension>,
+    elections: Arc<Elections>,
 }
 
 impl Client {
@@ -107,7 +145,7 @@ impl Client {
         ttl: Duration,
     ) -> Result<R, RPCError<TypeConfig>> {
         let network = |why: String| RPCError::Network(NetworkError::new(&io::Error::other(why)));
-        let payload = encode(&Addressed { to: self.to, request }).map_err(network)?;
+        let payload = encode_request(self.to, request).map_err(network)?;
         match self.transport.call(&self.target, Kind::Raft, self.group.0, payload, Instant::now() + ttl).await {
             Ok(answer) => decode(&answer).map_err(network),
             Err(CallError::NotSent(why)) => Err(RPCError::Unreachable(Unreachable::new(&io::Error::other(why)))),
@@ -125,9 +163,6 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if self.suspension.is_active() {
-            return Err(RPCError::Unreachable(Unreachable::new(&io::Error::other("this leader is giving way"))));
-        }
         self.ask(Request::Append(rpc), option.hard_ttl()).await
     }
 
@@ -153,6 +188,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let _timer = VoteTimer { client: self, began: Instant::now() };
         self.ask(Request::Vote(rpc), option.hard_ttl()).await
     }
 
@@ -161,6 +197,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // A request to a node that is down costs nothing, and its group should elect as soon as the node is back.
+        if self.transport.is_connected(&self.target) {
+            self.elections.record_pre_vote();
+        }
         self.ask(Request::PreVote(rpc), option.hard_ttl()).await
     }
 

@@ -7,6 +7,7 @@
 
 use crate::group::STALLED;
 use crate::groups::Groups;
+use breakwater_runtime::slowdown;
 use breakwater_transport::Kind;
 use breakwater_types::{GroupId, NodeName};
 use bytes::Bytes;
@@ -26,6 +27,8 @@ impl Groups {
         loop {
             tokio::time::sleep(every).await;
             let Some(groups) = this.upgrade() else { return };
+            // Without readings the clock stands still, and the lease of a resting group would never end.
+            crate::clock::now();
             groups.rest_idle();
             groups.report_stalled(&mut stalled);
             groups.watch_peers(&mut silent);
@@ -108,6 +111,6 @@ impl Groups {
     }
 
     fn silence_max(&self) -> Duration {
-        Duration::from_millis(self.settings.silence_ms_max)
+        slowdown::stretch(Duration::from_millis(self.settings.silence_ms_max))
     }
 }

@@ -10,6 +10,7 @@ openraft::declare_raft_types!(
         R = Bytes,
         NodeId = u64,
         Node = Member,
+        AsyncRuntime = crate::clock::RaftRuntime,
 );
 
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;

@@ -130,7 +130,7 @@ async fn delayed(to: SocketAddr, delay_ms: Arc<AtomicU64>) -> SocketAddr {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_keeps_working_while_its_leader_gets_late_responses() {
+async fn a_leader_with_slow_links_yields_to_a_replica_with_fast_ones() {
     let cluster = Cluster::new(3, Settings::default()).await;
     cluster.found(&[0, 1, 2]).await;
     let (leader, delay_ms) = (cluster.leader().await, Arc::new(AtomicU64::new(0)));
@@ -145,6 +145,41 @@ async fn a_group_keeps_working_while_its_leader_gets_late_responses() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         cluster.put(&delay.to_string(), b"1").await;
     }
-    assert!(cluster.nodes.iter().any(|node| node.name != leader.name && node.leads()));
+    until("another leader", async || cluster.nodes.iter().find(|node| node.name != leader.name && node.leads())).await;
+    cluster.put("after", b"1").await;
     cluster.stop().await;
+}
+
+async fn a_stopped_leader_is_replaced(round_trip_ms: u64) {
+    let cluster = Cluster::new(3, Settings::default()).await;
+    let delay_ms = Arc::new(AtomicU64::new(0));
+    for (to, address) in cluster.nodes.iter().zip(&cluster.addresses) {
+        let proxy = delayed(*address, delay_ms.clone()).await;
+        cluster.nodes.iter().for_each(|from| from.transport.set_address(&to.name, proxy));
+    }
+    cluster.found(&[0, 1, 2]).await;
+    cluster.put("fast", b"1").await;
+    delay_ms.store(round_trip_ms, Ordering::Relaxed);
+    cluster.put("slow", b"1").await;
+    let leader = cluster.leader().await;
+    let term = leader.group().unwrap().leader().term;
+    // Longer than a leader waits before it looks for a successor.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    cluster.put("still slow", b"1").await;
+    assert!(leader.leads() && leader.group().unwrap().leader().term == term, "no successor would do better");
+    leader.stop().await;
+    cluster.put("without the leader", b"1").await;
+    leader.start(Default::default()).await;
+    assert_eq!(cluster.converged(&[0, 1, 2]).await.len(), 4);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_kept_and_then_replaced_with_round_trips_of_260_ms() {
+    a_stopped_leader_is_replaced(260).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_kept_and_then_replaced_with_round_trips_of_a_second() {
+    a_stopped_leader_is_replaced(1_000).await;
 }

@@ -37,6 +37,8 @@ use breakwater_aws::usage::{Usage, Used};
 use breakwater_build::boxed;
 use breakwater_faults_contract::api::ApiFaults;
 use breakwater_protocols::Side;
+use breakwater_runtime::request;
+use breakwater_runtime::stuck::{self, Work};
 use breakwater_signatures::{self as signatures, GLOBAL_REGION, SignedRequest, Verifier};
 use breakwater_types::{AccountId, Scope, SharedClock};
 use bytes::Bytes;
@@ -333,7 +335,7 @@ impl Front {
         format: Format,
         id: &RequestId,
     ) -> Answer {
-        let deadline = Instant::now() + self.limits.request_deadline;
+        let deadline = Instant::now() + self.limits.request_timeout();
         let answered = relay.relay(request, deadline).await;
         drop(room);
         let unreadable = || AwsError::internal("another front door's answer can't be read");
@@ -622,22 +624,29 @@ impl Front {
                 mount.invoke(index, &call, body, &**faults).await
             }),
         };
-        let invoked = invoked.instrument(call.span.clone());
-        // Caught here and not only above, so that the operation's metrics count it.
-        let mut invoked = AssertUnwindSafe(invoked).catch_unwind();
-        let caught = match tokio::time::timeout_at(call.deadline, &mut invoked).await {
-            Err(_) if call.content.as_ref().is_some_and(|content| content.is_transfer()) => Ok((&mut invoked).await),
-            caught => caught,
+        let invoked = async {
+            breakwater_types::faults::point("front.operation").map_err(AwsError::internal)?;
+            invoked.await
         };
-        drop(invoked);
+        let invoked = stuck::named(Work::Operation { service, operation }, invoked).instrument(call.span.clone());
+        let (caught, deadline) = request::scope(call.deadline, async {
+            // Caught here and not only above, so that the operation's metrics count it.
+            let mut invoked = std::pin::pin!(AssertUnwindSafe(invoked).catch_unwind());
+            let caught = match request::timeout_at(call.deadline, &mut invoked).await {
+                None if call.content.as_ref().is_some_and(|content| content.is_transfer()) => Some(invoked.await),
+                caught => caught,
+            };
+            (caught, request::extend(call.deadline))
+        })
+        .await;
         let result = match caught {
-            Ok(Ok(result)) => result,
-            Ok(Err(panic)) => Err(AwsError::internal(format_args!("panic: {}", panic_text(&*panic)))),
-            Err(_) => Err(AwsError::internal("the deadline passed")),
+            Some(Ok(result)) => result,
+            Some(Err(panic)) => Err(AwsError::internal(format_args!("panic: {}", panic_text(&*panic)))),
+            None => Err(AwsError::internal("the deadline passed")),
         };
         // From here on the events are recorded, whether the caller waits or not.
         unanswered.disarm();
-        let result = self.recorded(&call, result).await;
+        let result = self.recorded(&call, result, deadline).await;
         mount.operation(index).metrics.answered(result.as_ref().err().map(|e| &e.code), begun.elapsed().as_secs_f64());
         result
     }
@@ -718,7 +727,7 @@ impl Front {
             request_id: origin.request_id,
             scope: self.scope_of(&principal.account),
             principal,
-            deadline: begun + self.limits.request_deadline,
+            deadline: begun + self.limits.request_timeout(),
             source: origin.source,
             secure: origin.tls.is_some(),
             user_agent: origin.user_agent.clone(),
@@ -732,7 +741,12 @@ impl Front {
     }
 
     /// Nothing that has to leave an event is answered before it is kept.
-    async fn recorded(&self, call: &Call, result: Result<Vec<u8>, AwsError>) -> Result<Vec<u8>, AwsError> {
+    async fn recorded(
+        &self,
+        call: &Call,
+        result: Result<Vec<u8>, AwsError>,
+        deadline: Instant,
+    ) -> Result<Vec<u8>, AwsError> {
         let Some(pending) = call.audit.as_ref().filter(|pending| !pending.is_written()) else { return result };
         if pending.data.is_some() {
             self.recorder.offer(call, result.as_ref().map(|_| ()));
@@ -744,7 +758,7 @@ impl Front {
             Err(e) => call.events(Err(e)),
         };
         // Also a call that took all of its time leaves one.
-        let deadline = call.deadline.max(Instant::now() + RECORDING);
+        let deadline = deadline.max(Instant::now() + RECORDING + breakwater_runtime::slowdown::grace());
         let recorder = self.recorder.clone();
         Recording(Some(Box::pin(async move { recorder.record(events, deadline).await }))).await?;
         result

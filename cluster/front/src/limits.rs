@@ -1,6 +1,12 @@
 //! Every bound of the front door, in one place.
 
+use breakwater_runtime::slowdown;
 use std::time::Duration;
+
+/// A request makes several calls to other nodes, each of which needs the grace.
+const GRACES_PER_REQUEST: u32 = 3;
+/// AWS's clients wait 60 s for a response.
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(50);
 
 /// Bounds on size, number and time. The defaults are DynamoDB's where AWS documents them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +32,14 @@ pub struct Limits {
     pub tls_handshake_timeout: Duration,
     /// From the body's end to the answer; past it: an internal error, outcome unknown.
     pub request_deadline: Duration,
+}
+
+impl Limits {
+    /// [`Limits::request_deadline`], or more on an overloaded machine or a slow network.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        let stretched = self.request_deadline + slowdown::grace() * GRACES_PER_REQUEST;
+        stretched.min(REQUEST_TIMEOUT_MAX).max(self.request_deadline)
+    }
 }
 
 impl Default for Limits {

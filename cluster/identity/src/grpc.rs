@@ -5,6 +5,7 @@ use crate::credentials::{Credentials, server_name};
 use crate::name::PeerIdentity;
 use breakwater_build::boxed;
 use breakwater_net::{Listener, Stream};
+use breakwater_runtime::slowdown;
 use breakwater_types::{NodeKind, NodeName, Region};
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, ServerConfig};
@@ -126,7 +127,7 @@ fn accept(
             let (acceptor, tx, verify) = (acceptor.clone(), tx.clone(), verify.clone());
             tokio::spawn(async move {
                 let _permit = permit;
-                match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
+                match tokio::time::timeout(HANDSHAKE + slowdown::grace(), acceptor.accept(stream)).await {
                     Ok(Ok(tls)) => match verified(tls, verify.as_ref()) {
                         Ok(connection) => {
                             // The server is gone only when this process ends.
@@ -187,7 +188,7 @@ pub(crate) async fn connect(
                 TlsConnector::from(config).connect(name, tcp).await
             };
             // A paused peer's kernel still accepts: without a bound this would wait for as long as it is paused.
-            let tls = tokio::time::timeout(HANDSHAKE, handshake).await??;
+            let tls = tokio::time::timeout(HANDSHAKE + slowdown::grace(), handshake).await??;
             Ok::<_, io::Error>(TokioIo::new(tls))
         }
     });

@@ -1,9 +1,10 @@
 //! Which keys of the control store each kind of node may read and write. A key that matches no rule is accessible only
 //! to control nodes, so a service's new records are private by default.
 
+use crate::formats::{ACTIVE, DECLARED};
 use crate::model::{Compare, Entry, Event, Op, OpResponse, Request, Response, Txn};
 use crate::prefix_end;
-use breakwater_types::NodeKind;
+use breakwater_types::{NodeKind, NodeName};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Permission {
@@ -11,13 +12,28 @@ enum Permission {
     Write,
     /// Allows puts, but not reads or deletes.
     Add,
+    /// Allows a put only to the key that ends in the caller's name, whatever other rules allow.
+    Own,
 }
 
 /// A key prefix and its permission. `*` matches one path segment.
 type Rule = (&'static str, Permission);
 
+/// For every kind of node that has rules: membership and formats.
+const CLUSTER: &[Rule] = &[
+    ("cluster/", Permission::Read),
+    ("cluster/node/", Permission::Own),
+    ("cluster/format/reads/", Permission::Own),
+    ("cluster/format/declared", Permission::Add),
+];
+
 const DYNAMO: &[Rule] = &[
-    ("cluster/", Permission::Write),
+    // Reports about partitions, whose leadership moves among the data nodes.
+    ("cluster/leader/", Permission::Write),
+    ("cluster/feed/", Permission::Write),
+    ("cluster/stats/", Permission::Write),
+    ("cluster/stats/load/", Permission::Own),
+    ("cluster/next-group", Permission::Write),
     ("aws/*/*/dynamodb/", Permission::Write),
     // Policies for authorization, and trails for auditing.
     ("iam/", Permission::Read),
@@ -26,25 +42,24 @@ const DYNAMO: &[Rule] = &[
     (OUTBOX, Permission::Add),
 ];
 
-/// Cluster membership, supported formats and the root key's id. Sealed master keys arrive with each request.
-const KMS: &[Rule] = &[("cluster/", Permission::Write), ("kms-root", Permission::Write)];
+/// The root key's id. Sealed master keys arrive with each request.
+const KMS: &[Rule] = &[("kms-root", Permission::Write)];
 
 /// Databases and their primaries, which sql-nodes change on failover, and the records of backups and WAL archives.
 const SQL: &[Rule] = &[
-    ("cluster/", Permission::Write),
     ("engines/sql/", Permission::Write),
     ("engines/sql-backups/", Permission::Write),
     ("engines/sql-archives/", Permission::Write),
 ];
 
 /// Caches and their primaries.
-const CACHE: &[Rule] = &[("cluster/", Permission::Write), ("engines/cache/", Permission::Write)];
+const CACHE: &[Rule] = &[("engines/cache/", Permission::Write)];
 
 /// DAX clusters and the attribute name lists that their clients use.
-const DAX: &[Rule] = &[("cluster/", Permission::Write), ("engines/dax/", Permission::Write)];
+const DAX: &[Rule] = &[("engines/dax/", Permission::Write)];
 
 /// EC2's records, which only control nodes change.
-const COMPUTE: &[Rule] = &[("cluster/", Permission::Write), ("ec2/", Permission::Read)];
+const COMPUTE: &[Rule] = &[("ec2/", Permission::Read)];
 
 /// Audit events that were committed together with what they record.
 pub const OUTBOX: &str = "audit/outbox/";
@@ -73,28 +88,52 @@ fn matched<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k [u8]> {
     Some(&key[..key.len() - rest.len()])
 }
 
-fn may_read(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, permission)| *permission != Permission::Add && matched(prefix, key).is_some())
+fn with_cluster_rules(rules: &[Rule]) -> impl Iterator<Item = &Rule> {
+    rules.iter().chain(if rules.is_empty() { &[] } else { CLUSTER })
 }
 
-fn may_put(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, permission)| *permission != Permission::Read && matched(prefix, key).is_some())
+fn may_read(rules: &[Rule], key: &[u8]) -> bool {
+    with_cluster_rules(rules)
+        .any(|(prefix, permission)| *permission != Permission::Add && matched(prefix, key).is_some())
+}
+
+/// Returns the name of the node that `key` belongs to, if it belongs to one.
+fn owner<'k>(rules: &[Rule], key: &'k [u8]) -> Option<&'k [u8]> {
+    let owned = with_cluster_rules(rules).filter(|(_, permission)| *permission == Permission::Own);
+    owned.filter_map(|(prefix, _)| key.strip_prefix(prefix.as_bytes())).next()
+}
+
+fn may_put(rules: &[Rule], caller: &NodeName, key: &[u8]) -> bool {
+    match owner(rules, key) {
+        Some(owner) => owner == caller.as_str().as_bytes(),
+        None => with_cluster_rules(rules)
+            .any(|(prefix, permission)| *permission != Permission::Read && matched(prefix, key).is_some()),
+    }
 }
 
 fn may_delete(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, permission)| *permission == Permission::Write && matched(prefix, key).is_some())
+    owner(rules, key).is_none()
+        && rules.iter().any(|(prefix, permission)| *permission == Permission::Write && matched(prefix, key).is_some())
 }
 
-/// Whether all keys of the range may be deleted.
+/// Whether all keys of the range may be deleted. No node deletes ranges of the cluster's records.
 fn may_delete_range(rules: &[Rule], start: &[u8], end: &[u8]) -> bool {
-    rules.iter().any(|(prefix, permission)| {
-        *permission == Permission::Write && matched(prefix, start).is_some_and(|prefix| end <= &prefix_end(prefix)[..])
-    })
+    !start.starts_with(b"cluster/")
+        && rules.iter().any(|(prefix, permission)| {
+            *permission == Permission::Write
+                && matched(prefix, start).is_some_and(|prefix| end <= &prefix_end(prefix)[..])
+        })
+}
+
+/// The first node of a new region sets the active format, and that may be a data node.
+fn founds_region(rules: &[Rule], txn: &Txn, key: &[u8]) -> bool {
+    let requires_absent = |key: &[u8]| txn.compares.contains(&Compare::Absent(key.to_vec()));
+    key == ACTIVE && !rules.is_empty() && txn.failure.is_empty() && requires_absent(ACTIVE) && requires_absent(DECLARED)
 }
 
 /// Whether any key in the range is readable. Any other range is a bug, which an empty response would hide.
 fn may_read_some(rules: &[Rule], start: &[u8], end: &[u8]) -> bool {
-    rules.iter().filter(|(_, permission)| *permission != Permission::Add).any(|(prefix, _)| {
+    with_cluster_rules(rules).filter(|(_, permission)| *permission != Permission::Add).any(|(prefix, _)| {
         let literal = prefix.split('*').next().unwrap_or_default().as_bytes();
         start < &prefix_end(literal)[..] && end > literal
     })
@@ -110,11 +149,11 @@ impl Access {
     }
 
     /// Whether the request is permitted. [`Access::filter`] removes unreadable keys from the results of ranges.
-    pub(crate) fn allows(self, request: &Request) -> bool {
+    pub(crate) fn allows(self, caller: &NodeName, request: &Request) -> bool {
         let Some(rules) = self.0 else { return true };
         let some = |start: &[u8], end: &[u8]| may_read_some(rules, start, end);
         match request {
-            Request::Txn { txn: Txn { compares, success, failure }, .. } => {
+            Request::Txn { txn: txn @ Txn { compares, success, failure }, .. } => {
                 let compared = compares.iter().all(|compare| match compare {
                     Compare::Exists(key)
                     | Compare::Absent(key)
@@ -123,7 +162,7 @@ impl Access {
                 });
                 compared
                     && success.iter().chain(failure).all(|op| match op {
-                        Op::Put { key, .. } => may_put(rules, key),
+                        Op::Put { key, .. } => may_put(rules, caller, key) || founds_region(rules, txn, key),
                         Op::Delete { key } => may_delete(rules, key),
                         Op::DeleteRange { start, end } => may_delete_range(rules, start, end),
                         Op::Get { key } => may_read(rules, key),
@@ -178,9 +217,10 @@ mod tests {
     use crate::RangeRequest;
 
     fn allows(request: &Request) -> bool {
-        assert!(Access::of(NodeKind::Control).allows(request));
-        assert!(!Access::of(NodeKind::Edge).allows(request));
-        Access::of(NodeKind::Dynamo).allows(request)
+        let caller = "a".parse().unwrap();
+        assert!(Access::of(NodeKind::Control).allows(&caller, request));
+        assert!(!Access::of(NodeKind::Edge).allows(&caller, request));
+        Access::of(NodeKind::Dynamo).allows(&caller, request)
     }
 
     fn txn(op: Op) -> Request {
@@ -234,6 +274,28 @@ mod tests {
         assert!(delete_range("aws/1/us-east-1/dynamodb/table/a", "aws/1/us-east-1/dynamodb/table/b"));
         assert!(!delete_range("aws/1/us-east-1/dynamodb/table/a", "aws/1/us-east-1/sns/"));
         assert!(!delete_range("aws/", "aws0") && !delete_range("a", "z") && !delete_range("audit/outbox/", "b"));
+    }
+
+    #[test]
+    fn a_node_writes_only_its_own_records_of_the_cluster() {
+        let put = |key: &str| allows(&txn(Op::put(key, vec![])));
+        let delete = |key: &str| allows(&txn(Op::Delete { key: key.into() }));
+        for prefix in ["cluster/node/", "cluster/format/reads/", "cluster/stats/load/"] {
+            assert!(put(&format!("{prefix}a")), "{prefix}");
+            assert!(!put(&format!("{prefix}ab")) && !put(&format!("{prefix}b")) && !delete(&format!("{prefix}b")));
+        }
+        for key in ["cluster/node-state/a/removed", "cluster/format/active", "cluster/crashes/x"] {
+            assert!(!put(key) && !delete(key), "{key}");
+            assert!(allows(&txn(Op::Get { key: key.into() })));
+        }
+        assert!(!allows(&txn(Op::DeleteRange { start: b"cluster/stats/".to_vec(), end: b"cluster/stats0".to_vec() })));
+        assert!(put("cluster/leader/01") && delete("cluster/stats/01"));
+        let founding = |failure: Vec<Op>| {
+            let compares = vec![Compare::Absent(ACTIVE.to_vec()), Compare::Absent(DECLARED.to_vec())];
+            let txn = Txn { compares, success: vec![Op::put(ACTIVE, vec![])], failure };
+            allows(&Request::Txn { request_id: 1, txn })
+        };
+        assert!(founding(vec![]) && !founding(vec![Op::put(ACTIVE, vec![])]));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::model::{
 };
 use crate::replica::Replica;
 use breakwater_build::boxed;
+use breakwater_runtime::{request, slowdown};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
 use breakwater_types::NodeName;
 use parking_lot::Mutex;
@@ -88,6 +89,9 @@ impl MetaClient {
     /// Asks the leader, wherever it is. Everything sent here may be repeated: reads change nothing, writes carry a
     /// request id.
     async fn ask_leader(&self, request: &Request, deadline: Instant) -> Result<Response, MetaError> {
+        let is_write = matches!(request, Request::Txn { .. });
+        // A request's own deadline includes the grace, which a constant timeout lacks.
+        let grace = if request::is_deadline(deadline) { Duration::ZERO } else { slowdown::grace() };
         let mut unknown = None;
         let mut why = "no control node is known".to_owned();
         let mut next = 0;
@@ -101,7 +105,12 @@ impl MetaClient {
                     self.inner.nodes[(next - 1) % self.inner.nodes.len()].clone()
                 }
             };
-            let attempt = deadline.min(Instant::now() + ATTEMPT);
+            // While an attempt is under way, and for good once its outcome is unknown, the write may be applied.
+            let is_counted = is_write && unknown.is_none();
+            if is_counted {
+                request::begin_write();
+            }
+            let attempt = (request::extend(deadline) + grace).min(Instant::now() + ATTEMPT);
             let asked = self.ask(&node, request, attempt).await;
             let hint = match asked {
                 Ok(Response::NotLeader { leader }) => {
@@ -133,16 +142,19 @@ impl MetaClient {
                     None
                 }
             };
+            if is_counted && unknown.is_none() {
+                request::cancel_write();
+            }
             let pause = hint.is_none();
             *self.inner.leader.lock() = hint;
-            if Instant::now() + PAUSE >= deadline {
+            if Instant::now() + PAUSE >= request::extend(deadline) + grace {
                 return Err(match unknown {
                     Some(why) => MetaError::Unknown(why),
                     None => MetaError::NotApplied(why),
                 });
             }
             if pause {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(slowdown::stretch(PAUSE)).await;
             }
         }
     }

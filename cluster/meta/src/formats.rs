@@ -13,10 +13,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 pub const FORMATS: &[u8] = b"cluster/format/";
-const ACTIVE: &[u8] = b"cluster/format/active";
+pub(crate) const ACTIVE: &[u8] = b"cluster/format/active";
 const READS: &[u8] = b"cluster/format/reads/";
 /// Written with every declaration: whoever raises the format sees by it that nobody came in between.
-const DECLARED: &[u8] = b"cluster/format/declared";
+pub(crate) const DECLARED: &[u8] = b"cluster/format/declared";
 /// Nodes of a region at most, as far as one answer tells them.
 const NODES_MAX: usize = 10_000;
 

@@ -26,6 +26,7 @@ mod metrics;
 pub mod mirror;
 pub mod model;
 pub mod records;
+pub mod removed;
 mod replica;
 pub mod service;
 mod state;

@@ -5,6 +5,7 @@ use crate::client::{Listing, MetaClient, Watched};
 use crate::kept::{Entries, Kept};
 use crate::model::{Entry, Event, Revision};
 use breakwater_build::boxed;
+use breakwater_runtime::{request, slowdown};
 use breakwater_storage::Engine;
 use breakwater_types::SharedClock;
 use parking_lot::{Mutex, RwLock};
@@ -110,6 +111,7 @@ impl Mirror {
     #[boxed]
     pub async fn wait_for(&self, revision: Revision, deadline: Instant) -> bool {
         let mut changed = self.revision.subscribe();
+        let deadline = request::extend(deadline) + slowdown::grace();
         tokio::time::timeout_at(deadline, changed.wait_for(|r| *r >= revision)).await.is_ok_and(|r| r.is_ok())
     }
 

@@ -286,7 +286,7 @@ impl Handler for MetaService {
         Box::pin(async move {
             let request: Request = decode(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let access = Access::of(call.from.kind);
-            if !access.allows(&request) {
+            if !access.allows(&call.from.name, &request) {
                 return Err((Refusal::Forbidden, format!("a {} may not access these keys", call.from.kind.binary())));
             }
             let response = access.filter(self.answer(request, access, call.deadline).await);

@@ -266,6 +266,10 @@ impl Listener {
         socket.bind(addr)?;
         Ok(Listener { tcp: socket.listen(1024)? })
     }
+    /// From now on the runtime of the caller waits for connections.
+    pub fn move_to_current_runtime(self) -> io::Result<Self> {
+        Ok(Listener { tcp: TcpListener::from_std(self.tcp.into_std()?)? })
+    }
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.local_addr()
     }

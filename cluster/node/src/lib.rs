@@ -8,6 +8,8 @@ mod callers;
 mod config;
 pub mod disk;
 mod injected;
+mod log_limit;
+mod monitor;
 mod open_files;
 mod pages;
 mod process;
@@ -24,6 +26,7 @@ pub use scaling::read_table_scaling;
 pub use shutdown::Shutdown;
 pub use source::{ConfigError, Named, Setting, Source};
 
+use breakwater_runtime::Runtimes;
 use std::future::Future;
 use std::io::Write;
 use std::process::ExitCode;
@@ -60,22 +63,22 @@ where
         if let Err(e) = rustix::thread::disable_transparent_huge_pages(true) {
             eprintln!("{program}: huge pages stay on: {e}");
         }
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(common.threads).enable_all().build()?;
-        let entered = runtime.enter();
+        let runtimes = Runtimes::start(common.threads)?;
+        let entered = runtimes.workers.enter();
         let telemetry = telemetry::start(program, common.name.as_str(), zone, &common.log)?;
         drop(entered);
         injected::load(&common.run_dir);
-        Ok((runtime, telemetry))
+        monitor::start();
+        Ok((runtimes, telemetry))
     };
-    let (runtime, telemetry) = match telemetry_and_runtime() {
+    let (runtimes, telemetry) = match telemetry_and_runtime() {
         Ok(made) => made,
         Err(e) => {
             eprintln!("{program}: {e:#}");
             return ExitCode::FAILURE;
         }
     };
-    let ended = runtime.block_on(async {
+    let ended = runtimes.workers.block_on(async {
         let shutdown = Shutdown::on_signals()?;
         node(shutdown).await
     });
@@ -89,6 +92,6 @@ where
         }
     };
     drop(telemetry);
-    runtime.shutdown_timeout(std::time::Duration::from_millis(500));
+    runtimes.shutdown();
     code
 }

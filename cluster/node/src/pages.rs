@@ -3,6 +3,7 @@
 
 use crate::process::Process;
 use breakwater_build::boxed;
+use breakwater_runtime::{run_on_workers, slowdown, spawn_priority, workers};
 use breakwater_types::node_faults::RELOAD_PATH;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -21,6 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
 
 type Action = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
 type Status = Arc<dyn Fn() -> Value + Send + Sync>;
@@ -36,10 +38,15 @@ pub struct Pages {
     actions: Arc<RwLock<HashMap<String, Action>>>,
     facts: Arc<Value>,
     not_ready: Readiness,
+    /// Bounds the threads that render pages, which may all wait for a lock that stuck work holds.
+    renderers: Arc<Semaphore>,
 }
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 const HEADERS: Duration = Duration::from_secs(5);
+const RENDERERS_MAX: usize = 4;
+/// After this, `/status` leaves out what the node itself adds.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Pages {
     /// `facts` stand in every status: name, kind, zone.
@@ -53,6 +60,7 @@ impl Pages {
             actions: Arc::default(),
             facts: Arc::new(facts),
             not_ready: Arc::new(Mutex::new(Some("starting".to_owned()))),
+            renderers: Arc::new(Semaphore::new(RENDERERS_MAX)),
         }
     }
 
@@ -92,7 +100,8 @@ impl Pages {
         self.actions.write().insert(path.to_owned(), Arc::new(move |body| Box::pin(act(body))));
     }
 
-    fn status(&self) -> Value {
+    /// What needs none of the node's own locks.
+    fn basic_status(&self) -> Value {
         let mut status = (*self.facts).clone();
         let reason = self.not_ready.lock().clone();
         if let Value::Object(fields) = &mut status {
@@ -100,12 +109,40 @@ impl Pages {
             fields.insert("reason".to_owned(), reason.into());
             fields.insert("pid".to_owned(), std::process::id().into());
             fields.insert("cut".to_owned(), breakwater_net::cuts().is_cut().into());
-            let source = self.status.read().clone();
-            if let Some(Value::Object(more)) = source.map(|source| source()) {
-                fields.extend(more);
-            }
+            crate::monitor::add_to_status(fields);
         }
         status
+    }
+
+    fn status(&self) -> Value {
+        let mut status = self.basic_status();
+        let source = self.status.read().clone();
+        if let (Value::Object(fields), Some(Value::Object(more))) = (&mut status, source.map(|source| source())) {
+            fields.extend(more);
+        }
+        status
+    }
+
+    /// Health is answered at once. Other pages run the node's code, so they get a thread that may block.
+    async fn get(&self, uri: http::Uri) -> Response<Full<Bytes>> {
+        if !matches!(uri.path(), "/metrics" | "/status") {
+            return self.page(uri.path(), None);
+        }
+        let is_full_status = uri.path() == "/status" && uri.query().is_none();
+        let render = async {
+            let permit = self.renderers.clone().acquire_owned().await;
+            let pages = self.clone();
+            let page = workers().spawn_blocking(move || (pages.page(uri.path(), uri.query()), permit).0).await;
+            page.unwrap_or_else(|_| answer(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "failed\n".into()))
+        };
+        if !is_full_status {
+            return render.await;
+        }
+        tokio::time::timeout(STATUS_TIMEOUT + slowdown::grace(), render).await.unwrap_or_else(|_| {
+            let mut status = self.basic_status();
+            status["problems"] = json!(["its full status timed out"]);
+            answer(StatusCode::OK, "application/json", status.to_string().into())
+        })
     }
 
     fn page(&self, path: &str, query: Option<&str>) -> Response<Full<Bytes>> {
@@ -149,7 +186,10 @@ impl Pages {
             _ => {
                 let action = self.actions.read().get(path).cloned();
                 match action {
-                    Some(action) => action(body).await,
+                    Some(action) => {
+                        let done = run_on_workers(async move { action(body).await }).await;
+                        done.unwrap_or_else(|e| Err(e.to_string()))
+                    }
                     None => return answer(StatusCode::NOT_FOUND, "text/plain", "not found\n".into()),
                 }
             }
@@ -165,8 +205,13 @@ impl Pages {
     pub async fn serve(&self, address: SocketAddr) -> std::io::Result<SocketAddr> {
         let listener = tokio::net::TcpListener::bind(address).await?;
         let bound = listener.local_addr()?;
+        let listener = listener.into_std()?;
         let pages = self.clone();
-        tokio::spawn(async move {
+        spawn_priority(async move {
+            let listener = match tokio::net::TcpListener::from_std(listener) {
+                Ok(listener) => listener,
+                Err(error) => return tracing::error!(%error, "failed to serve the metrics port"),
+            };
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => pages.clone().connection(stream, false),
@@ -186,10 +231,14 @@ impl Pages {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
             _ => {}
         }
-        let listener = tokio::net::UnixListener::bind(path)?;
+        let listener = tokio::net::UnixListener::bind(path)?.into_std()?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
         let pages = self.clone();
-        tokio::spawn(async move {
+        spawn_priority(async move {
+            let listener = match tokio::net::UnixListener::from_std(listener) {
+                Ok(listener) => listener,
+                Err(error) => return tracing::error!(%error, "failed to serve the admin socket"),
+            };
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => pages.clone().connection(stream, true),
@@ -220,7 +269,7 @@ impl Pages {
     async fn answer(&self, request: Request<Incoming>, admin: bool) -> Response<Full<Bytes>> {
         let path = request.uri().path().to_owned();
         match *request.method() {
-            Method::GET => self.page(&path, request.uri().query()),
+            Method::GET => self.get(request.uri().clone()).await,
             Method::POST if admin => match Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await {
                 Ok(body) => self.act(&path, body.to_bytes()).await,
                 Err(e) => answer(StatusCode::BAD_REQUEST, "text/plain", format!("{e}\n").into()),

@@ -4,6 +4,7 @@
 //! variant) is set; otherwise no tracing layer is installed, and the spans of requests are
 //! switched off where they are made.
 
+use crate::log_limit::LogLimit;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_sdk::Resource;
@@ -25,6 +26,7 @@ pub fn start(program: &'static str, node: &str, zone: Option<&str>, filter: &str
     // Spans of requests are for traces alone: in the log they would cost every request their formatting.
     let filter = EnvFilter::try_new(format!("{filter},{REQUESTS}=off"))?;
     let logs = tracing_subscriber::fmt::layer().json().with_writer(std::io::stderr);
+    let logs = LogLimit::default().and_then(logs);
     let wanted = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"]
         .iter()
         .any(|name| std::env::var_os(name).is_some());

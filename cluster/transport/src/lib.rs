@@ -7,7 +7,8 @@
 //! This crate must not: know what a call means, or retry one.
 //!
 //! Invariants:
-//! - Every call has a deadline and ends by it.
+//! - Every call has a deadline and ends by it, plus a grace while the machine or the link is measurably slow.
+//! - Connections, pings and Raft's messages run on the priority runtime. All other handlers run on the workers.
 //! - [`CallError::NotSent`] is returned only where the peer can't have seen the call.
 //! - A peer that says nothing for [`Settings::silence_ms_max`] while asked is given up: its connection is closed
 //!   and its pending calls end as [`CallError::Unknown`].
@@ -17,11 +18,15 @@
 
 mod batch;
 mod link;
+mod probe;
 mod server;
 mod transport;
 
 pub use server::{Handler, Inbound, Upload, UploadHandler};
 pub use transport::{Settings, Transport, current_traceparent, event_in};
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
 
 /// Who a call is for. The numbers are on the wire: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -95,6 +100,17 @@ impl Kind {
         Kind::Sessions,
         Kind::Sample,
     ];
+
+    fn has_priority(self) -> bool {
+        matches!(self, Kind::Raft | Kind::Ping)
+    }
+
+    /// For `status`.
+    fn name(self) -> &'static str {
+        static NAMES: LazyLock<HashMap<Kind, String>> =
+            LazyLock::new(|| Kind::ALL.into_iter().map(|kind| (kind, format!("{kind:?}"))).collect());
+        NAMES.get(&self).map_or("", String::as_str)
+    }
 
     pub fn from_wire(n: u32) -> Option<Kind> {
         Self::ALL.into_iter().find(|k| *k as u32 == n)

@@ -1,11 +1,13 @@
 //! The caller's side of one peer: at most one connection, made when needed, given up when silent.
 
 use crate::batch::{Batches, FRAME_BYTES_MAX};
+use crate::probe::{MEASURE_INTERVAL, RoundTrip, watch_silence};
 use crate::transport::Settings;
 use crate::{CallError, Kind, Refusal};
 use breakwater_identity::Credentials;
 use breakwater_net::idle;
 use breakwater_proto::transport::{Message, peer_client::PeerClient};
+use breakwater_runtime::{request, slowdown, spawn_priority};
 use breakwater_types::NodeName;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,7 +23,12 @@ use tonic::transport::Channel;
 type Answer = oneshot::Sender<Message>;
 
 /// After attempts to connect have timed out, the timeout doubles up to this many times.
-const CONNECT_DOUBLINGS_MAX: u32 = 2;
+const CONNECT_DOUBLINGS_MAX: u32 = 4;
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(20);
+/// The id of the pings that belong to the connection.
+const PING_ID: u64 = 0;
+/// A peer that is overloaded responds late, but it should respond.
+const PING_DEADLINE_MS: u32 = 60_000;
 /// A node that has nothing to run pings after this many times the silence limit while it only waits for changes.
 const IDLE_PING_FACTOR: u32 = 5;
 
@@ -33,6 +40,11 @@ pub(crate) struct Connection {
     /// Wakes [`watch_silence`] for a call that must not wait for its next check.
     called: Notify,
     closed: watch::Sender<bool>,
+    /// When the ping that awaits its response was sent.
+    ping_sent: Mutex<Option<Instant>>,
+    pub(crate) pong: Notify,
+    pub(crate) round_trip: Arc<RoundTrip>,
+    normal_silence_limit: Duration,
     pub(crate) channel: Channel,
 }
 
@@ -44,10 +56,12 @@ struct Pending {
     has_new_call: bool,
     /// Whether [`watch_silence`] sleeps for longer than a new call allows.
     is_watcher_asleep: bool,
+    /// When a call last took a ping along.
+    measured_at: Option<Instant>,
 }
 
 impl Connection {
-    fn close(&self) {
+    pub(crate) fn close(&self) {
         let calls = {
             let mut pending = self.pending.lock();
             pending.closed = true;
@@ -61,11 +75,50 @@ impl Connection {
         *self.closed.borrow()
     }
 
-    /// Returns when calls are pending and the peer has been silent for part of `limit`.
-    async fn wait_until_ping_is_due(&self, limit: Duration) {
+    pub(crate) async fn closed(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
+    }
+
+    pub(crate) fn silence_limit(&self) -> Duration {
+        self.round_trip.silence_limit(self.normal_silence_limit)
+    }
+
+    /// When the peer was last heard, if any call waits for it.
+    pub(crate) fn heard_while_waiting(&self) -> Option<Instant> {
+        let is_waiting = !self.pending.lock().calls.is_empty();
+        is_waiting.then(|| *self.heard.lock())
+    }
+
+    /// Sends a ping unless one awaits its response.
+    pub(crate) fn ping(&self) {
+        let mut sent = self.ping_sent.lock();
+        let ping =
+            Message { id: PING_ID, kind: Kind::Ping as u32, deadline_ms: PING_DEADLINE_MS, ..Message::default() };
+        // A full queue is being sent, which is heard too.
+        if sent.is_none() && self.queue.try_send(ping).is_ok() {
+            *sent = Some(Instant::now());
+        }
+    }
+
+    fn receive_pong(&self, now: Instant) {
+        if let Some(sent) = self.ping_sent.lock().take() {
+            // Any more is a pause of this process, or the connection would have been closed.
+            self.round_trip.record((now - sent).min(self.silence_limit()));
+        }
+        self.pong.notify_waiters();
+        if self.round_trip.get() > slowdown::NORMAL_DELAY_MAX {
+            self.called.notify_one();
+        }
+    }
+
+    /// Returns when calls are pending and the peer has been silent for part of the limit, or when the link becomes slow.
+    pub(crate) async fn wait_until_ping_is_due(&self) {
+        let limit = self.normal_silence_limit;
+        let was_slow = self.round_trip.get() > slowdown::NORMAL_DELAY_MAX;
         // A timer has a resolution of a millisecond, and the response to a ping takes a moment.
         let tolerance = limit / 20;
-        loop {
+        while was_slow || self.round_trip.get() <= slowdown::NORMAL_DELAY_MAX {
             let due = {
                 let mut pending = self.pending.lock();
                 let delay = match (pending.has_new_call, idle::is_node_idle()) {
@@ -119,6 +172,9 @@ pub(crate) struct Link {
     connect_timeouts: AtomicU32,
     /// When the peer was last heard, for those who watch it.
     heard: watch::Sender<Option<Instant>>,
+    pub(crate) round_trip: Arc<RoundTrip>,
+    /// When the peer last refused a connection because this node was removed.
+    pub(crate) refused_at: Mutex<Option<Instant>>,
 }
 
 impl Link {
@@ -132,6 +188,8 @@ impl Link {
             next_id: AtomicU64::new(1),
             connect_timeouts: AtomicU32::new(0),
             heard: watch::Sender::new(None),
+            round_trip: Arc::default(),
+            refused_at: Mutex::new(None),
         })
     }
 
@@ -161,8 +219,15 @@ impl Link {
         traceparent: String,
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
+        if matches!(kind, Kind::Raft | Kind::Meta | Kind::Item) {
+            self.round_trip.is_essential.store(true, Ordering::Relaxed);
+        }
+        let grace = slowdown::grace_at(slowdown::factor().max(slowdown::factor_of(self.round_trip.get())));
+        let deadline = request::extend(deadline) + grace;
         let connection = self.connection(deadline).await?;
-        let left = deadline.saturating_duration_since(Instant::now());
+        let now = Instant::now();
+        // The handler must finish in time for its response to travel back.
+        let left = deadline.saturating_duration_since(now).saturating_sub(grace / 4);
         if left.is_zero() {
             return Err(CallError::NotSent("the deadline has passed".to_owned()));
         }
@@ -171,7 +236,7 @@ impl Link {
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
-        {
+        let measures = {
             let mut pending = connection.pending.lock();
             if pending.closed {
                 return Err(CallError::NotSent(format!("the connection to {} has ended", self.peer)));
@@ -185,6 +250,15 @@ impl Link {
             if std::mem::take(&mut pending.is_watcher_asleep) {
                 connection.called.notify_one();
             }
+            let is_due = kind.has_priority() && pending.measured_at.is_none_or(|at| now - at >= MEASURE_INTERVAL);
+            if is_due {
+                pending.measured_at = Some(now);
+            }
+            is_due
+        };
+        if measures {
+            // It shares the call's frame. The call itself may time out before its response shows how slow the link is.
+            connection.ping();
         }
         let message = Message {
             id,
@@ -234,14 +308,14 @@ impl Link {
                         let (tx, rx) = watch::channel(false);
                         *state = State::Connecting { suspect, done: rx.clone() };
                         let link = self.clone();
-                        tokio::spawn(async move { link.connect(tx).await });
+                        spawn_priority(async move { link.connect(tx).await });
                         // The one that starts it waits for it, suspect or not.
                         rx
                     }
                 }
             };
             // The attempt may go on for longer, but the caller should try another peer.
-            let deadline = deadline.min(Instant::now() + Duration::from_millis(self.settings.connect_ms_max));
+            let deadline = deadline.min(Instant::now() + self.connect_timeout());
             match tokio::time::timeout_at(deadline, done.wait_for(|d| *d)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(CallError::NotSent("shutting down".to_owned())),
@@ -253,6 +327,10 @@ impl Link {
         }
     }
 
+    fn connect_timeout(&self) -> Duration {
+        slowdown::stretch(Duration::from_millis(self.settings.connect_ms_max))
+    }
+
     async fn connect(self: Arc<Self>, done: watch::Sender<bool>) {
         let address = *self.address.lock();
         let outcome = match address {
@@ -260,7 +338,7 @@ impl Link {
             Some(address) => {
                 // On a slow network or an overloaded peer, equally short attempts would all fail and add to the load.
                 let doublings = self.connect_timeouts.load(Ordering::Relaxed).min(CONNECT_DOUBLINGS_MAX);
-                let timeout = Duration::from_millis(self.settings.connect_ms_max << doublings);
+                let timeout = (self.connect_timeout() * (1 << doublings)).min(CONNECT_TIMEOUT_MAX);
                 let opened = tokio::time::timeout(timeout, self.open(address)).await;
                 self.connect_timeouts.store(if opened.is_ok() { 0 } else { doublings + 1 }, Ordering::Relaxed);
                 opened.unwrap_or_else(|_| Err("connecting took too long".to_owned()))
@@ -286,6 +364,7 @@ impl Link {
     }
 
     async fn open(self: &Arc<Self>, address: SocketAddr) -> Result<Arc<Connection>, String> {
+        let began = Instant::now();
         let channel =
             breakwater_identity::channel(&self.credentials, address, &self.peer).await.map_err(|e| format!("{e:#}"))?;
         let mut client = PeerClient::new(channel.clone())
@@ -298,10 +377,21 @@ impl Link {
             heard: Mutex::new(Instant::now()),
             called: Notify::new(),
             closed: watch::Sender::new(false),
+            ping_sent: Mutex::new(None),
+            pong: Notify::new(),
+            round_trip: self.round_trip.clone(),
+            normal_silence_limit: Duration::from_millis(self.settings.silence_ms_max),
             channel,
         });
-        let mut inbound =
-            client.exchange(Batches::new(outbound)).await.map_err(|status| status.to_string())?.into_inner();
+        let opened = client.exchange(Batches::new(outbound)).await;
+        let is_refused = opened.as_ref().is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
+        *self.refused_at.lock() = is_refused.then(Instant::now);
+        let mut inbound = opened.map_err(|status| status.to_string())?.into_inner();
+        // The handshake and the opening of the stream take a round trip each. A ping corrects a slow estimate.
+        self.round_trip.set(began.elapsed() / 2);
+        if self.round_trip.get() > slowdown::NORMAL_DELAY_MAX {
+            connection.ping();
+        }
         let weak = Arc::downgrade(&connection);
         let link = self.clone();
         let mut closed = connection.closed.subscribe();
@@ -317,6 +407,9 @@ impl Link {
                         let now = Instant::now();
                         *connection.heard.lock() = now;
                         link.heard.send_replace(Some(now));
+                        if frame.messages.iter().any(|message| message.id == PING_ID) {
+                            connection.receive_pong(now);
+                        }
                         let mut pending = connection.pending.lock();
                         for message in frame.messages {
                             if let Some(answer) = pending.calls.remove(&message.id) {
@@ -334,39 +427,9 @@ impl Link {
                 connection.close();
             }
         });
-        tokio::spawn(watch_silence(connection.clone(), self.peer.clone(), self.settings.silence_ms_max));
+        tokio::spawn(watch_silence(connection.clone(), self.peer.clone()));
         Ok(connection)
     }
-}
-
-/// Closes a connection whose peer is asked and says nothing: it is paused, cut off or gone without a word.
-///
-/// A call may rightly take long, as a watch does, so the peer is pinged first. An unused connection has no timer.
-async fn watch_silence(connection: Arc<Connection>, peer: NodeName, silence_ms_max: u64) {
-    let limit = Duration::from_millis(silence_ms_max);
-    let ping_timeout = limit * 2 / 3;
-    let watch = async {
-        loop {
-            connection.wait_until_ping_is_due(limit).await;
-            let sent_at = Instant::now();
-            let ping = Message { id: 0, kind: Kind::Ping as u32, deadline_ms: 1_000, ..Message::default() };
-            // A full queue is being sent, which is heard too.
-            let _ = connection.queue.try_send(ping);
-            tokio::time::sleep(ping_timeout).await;
-            let is_waiting = !connection.pending.lock().calls.is_empty();
-            let heard = *connection.heard.lock();
-            if is_waiting && heard < sent_at {
-                return heard.elapsed();
-            }
-        }
-    };
-    let mut closed = connection.closed.subscribe();
-    let silent = tokio::select! {
-        _ = closed.wait_for(|c| *c) => return,
-        silent = watch => silent,
-    };
-    tracing::info!(%peer, silent_ms = silent.as_millis() as u64, "peer is silent, connection given up");
-    connection.close();
 }
 
 /// Takes a call out of the pending ones when its caller stops waiting.
@@ -456,6 +519,46 @@ mod tests {
         hang.send_replace(true);
         let result = client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG).await;
         assert!(matches!(result, Err(CallError::Unknown(_))) && !client.is_connected(&peer));
+    }
+
+    #[tokio::test]
+    async fn a_pause_of_this_process_is_not_the_silence_of_the_peer() {
+        let (client, peer, _hang) = connected(Duration::ZERO).await;
+        let mut call = Box::pin(client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG));
+        // This task and the peer share one thread. The pauses begin at each step of sending a ping and reading its response.
+        for steps in 0..6 {
+            std::thread::sleep(Duration::from_millis(500));
+            for _ in 0..=steps {
+                assert!(futures::poll!(&mut call).is_pending());
+                tokio::task::yield_now().await;
+            }
+        }
+        assert!(tokio::time::timeout(Duration::from_millis(100), call).await.is_err() && client.is_connected(&peer));
+    }
+
+    #[tokio::test]
+    async fn a_removed_node_loses_its_stream_and_opens_no_other_until_it_is_added_again() {
+        let ca = Ca::generate("us-east-1", SystemClock::shared()).unwrap();
+        let client = transport(&ca, "control-node-a1");
+        let server = transport(&ca, "control-node-b1");
+        let peers = [server.name().clone()];
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        client.set_address(server.name(), listener.local_addr().unwrap());
+        tokio::spawn(server.clone().serve(listener, Box::pin(std::future::pending())));
+        let deadline = Instant::now() + LONG;
+        let ping = async || {
+            assert!(Instant::now() < deadline);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            client.call(server.name(), Kind::Ping, 0, Bytes::new(), deadline).await
+        };
+        while ping().await.is_err() {}
+        server.refuse([client.name().clone()].into());
+        while !client.is_refused_by(&peers) {
+            assert!(ping().await.is_err());
+        }
+        server.refuse(Default::default());
+        while ping().await.is_err() {}
+        assert!(!client.is_refused_by(&peers));
     }
 
     #[tokio::test]

@@ -6,6 +6,8 @@ use crate::{Kind, Refusal};
 use breakwater_identity::PeerIdentity;
 use breakwater_proto::transport::peer_server::{Peer, PeerServer};
 use breakwater_proto::transport::{Chunk, Frame, Message, UploadReply};
+use breakwater_runtime::stuck::{self, Work};
+use breakwater_runtime::{run_on_workers, spawn_worker};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
@@ -70,14 +72,23 @@ pub(crate) fn route(
     registry: &Registry,
     from: &PeerIdentity,
     kind: u32,
-) -> Result<Arc<dyn Handler>, (Refusal, String)> {
+) -> Result<(Kind, Arc<dyn Handler>), (Refusal, String)> {
     let kind = Kind::from_wire(kind).ok_or_else(|| (Refusal::Unhandled, format!("kind {kind} is not known")))?;
     let (allowed, handler) =
         registry.handlers.get(&kind).ok_or_else(|| (Refusal::Unhandled, format!("{kind:?} is not handled here")))?;
     if !allowed.contains(&from.kind) {
         return Err((Refusal::Forbidden, format!("{} may not call {kind:?}", from.kind)));
     }
-    Ok(handler.clone())
+    Ok((kind, handler.clone()))
+}
+
+/// Refuses a node that was removed from the region.
+fn admit<T>(transport: &Transport, request: &Request<T>) -> Result<PeerIdentity, Status> {
+    let from = breakwater_identity::peer(request)?;
+    if transport.registry().refused.contains(&from.name) {
+        return Err(Status::permission_denied("this node was removed from the region"));
+    }
+    Ok(from.clone())
 }
 
 #[tonic::async_trait]
@@ -85,12 +96,13 @@ impl Peer for PeerService {
     type ExchangeStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
 
     async fn exchange(&self, request: Request<Streaming<Frame>>) -> Result<Response<Self::ExchangeStream>, Status> {
-        let from = breakwater_identity::peer(&request)?.clone();
+        let from = admit(&self.transport, &request)?;
         let transport = self.transport.clone();
         let (answers, outbound) = mpsc::channel::<Message>(ANSWERS_QUEUED_MAX);
         let mut inbound = request.into_inner();
         tokio::spawn(async move {
             let running = Arc::new(Semaphore::new(CONCURRENT_MAX));
+            let running_priority = Arc::new(Semaphore::new(CONCURRENT_MAX));
             loop {
                 let frame = tokio::select! {
                     frame = inbound.message() => frame,
@@ -105,10 +117,13 @@ impl Peer for PeerService {
                     }
                 };
                 let registry = transport.registry();
+                if registry.refused.contains(&from.name) {
+                    return;
+                }
                 for message in frame.messages {
                     let id = message.id;
-                    let handler = match route(&registry, &from, message.kind) {
-                        Ok(handler) => handler,
+                    let (kind, handler) = match route(&registry, &from, message.kind) {
+                        Ok(routed) => routed,
                         Err((refusal, text)) => {
                             if answers.send(refused(id, refusal, text)).await.is_err() {
                                 return;
@@ -116,6 +131,8 @@ impl Peer for PeerService {
                             continue;
                         }
                     };
+                    // Calls that wait for stuck workers must not use up the places of heartbeats.
+                    let running = if kind.has_priority() { &running_priority } else { &running };
                     let Ok(permit) = running.clone().try_acquire_owned() else {
                         let text = "too many calls at once".to_owned();
                         if answers.send(refused(id, Refusal::Overloaded, text)).await.is_err() {
@@ -147,6 +164,16 @@ impl Peer for PeerService {
                         Some(answer)
                     };
                     let mut run = Box::pin(run.instrument(span));
+                    if !kind.has_priority() {
+                        let answers = answers.clone();
+                        spawn_worker(async move {
+                            if let Some(answer) = stuck::named(Work::Call(kind.name()), run).await {
+                                // The stream may have ended.
+                                let _ = answers.send(answer).await;
+                            }
+                        });
+                        continue;
+                    }
                     // Many calls are answered from memory: those need no task of their own.
                     let answer = if small { futures::poll!(run.as_mut()) } else { Poll::Pending };
                     match answer {
@@ -173,7 +200,7 @@ impl Peer for PeerService {
     }
 
     async fn upload(&self, request: Request<Streaming<Chunk>>) -> Result<Response<UploadReply>, Status> {
-        let from = breakwater_identity::peer(&request)?.clone();
+        let from = admit(&self.transport, &request)?;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| Status::invalid_argument("an upload with no chunk"))?;
         let registry = self.transport.registry();
@@ -204,7 +231,8 @@ impl Peer for PeerService {
                 Err(why) => Some((Err(why), (None, inbound, true))),
             }
         });
-        match handler.upload(Upload { from, group, header, data: Box::pin(data) }).await {
+        let upload = handler.upload(Upload { from, group, header, data: Box::pin(data) });
+        match run_on_workers(upload).await.map_err(|e| Status::internal(e.to_string()))? {
             Ok(payload) => Ok(Response::new(UploadReply { payload })),
             Err((refusal, text)) => Err(Status::aborted(format!("{refusal:?}: {text}"))),
         }

@@ -8,6 +8,7 @@ use breakwater_build::boxed;
 use breakwater_identity::{Credentials, PeerIdentity};
 use breakwater_net::Listener;
 use breakwater_proto::transport::{Chunk, Message, peer_client::PeerClient};
+use breakwater_runtime::{request, slowdown, spawn_priority};
 use breakwater_types::{NodeKind, NodeName};
 use bytes::Bytes;
 use futures::Stream;
@@ -15,11 +16,14 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
@@ -44,12 +48,16 @@ impl Default for Settings {
 pub(crate) struct Registry {
     pub(crate) handlers: HashMap<Kind, (Vec<NodeKind>, Arc<dyn Handler>)>,
     pub(crate) uploads: HashMap<Kind, (Vec<NodeKind>, Arc<dyn UploadHandler>)>,
+    /// Nodes that were removed from the region.
+    pub(crate) refused: HashSet<NodeName>,
 }
 
 type Links = Mutex<HashMap<NodeName, Arc<Link>>>;
 
 /// How much longer a peer may be silent on a connection whose frames are large.
 const BULK_SILENCE_FACTOR: u64 = 3;
+/// A refusal counts for this long. Callers retry more often.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(2);
 
 pub struct Transport {
     me: PeerIdentity,
@@ -108,6 +116,21 @@ impl Transport {
         self.registry.store(Arc::new(registry));
     }
 
+    /// From now on these nodes, and no others, can't open a stream, and those that they have open end.
+    pub fn refuse(&self, removed: HashSet<NodeName>) {
+        let _order = self.order.lock();
+        let current = self.registry.load();
+        if current.refused != removed {
+            self.registry.store(Arc::new(Registry { refused: removed, ..Registry::clone(&current) }));
+        }
+    }
+
+    /// Whether these peers refuse this node because it was removed from the region.
+    pub fn is_refused_by(&self, peers: &[NodeName]) -> bool {
+        let has_refused = |peer| self.link(peer).refused_at.lock().is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX);
+        peers.iter().any(has_refused)
+    }
+
     pub(crate) fn registry(&self) -> Arc<Registry> {
         self.registry.load_full()
     }
@@ -154,6 +177,11 @@ impl Transport {
         self.link(peer).heard()
     }
 
+    /// The latest measurement, or zero.
+    pub fn round_trip(&self, peer: &NodeName) -> Duration {
+        self.link(peer).round_trip.get()
+    }
+
     /// Whether a connection to the peer is open. The end of the peer's process closes it at once.
     pub fn is_connected(&self, peer: &NodeName) -> bool {
         self.link(peer).is_connected()
@@ -170,7 +198,8 @@ impl Transport {
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
         if *to == self.me.name {
-            let handler = route(&self.registry.load(), &self.me, kind as u32)
+            let deadline = request::extend(deadline) + slowdown::grace();
+            let (_, handler) = route(&self.registry.load(), &self.me, kind as u32)
                 .map_err(|(refusal, text)| CallError::Refused(refusal, text))?;
             let call = Inbound { from: self.me.clone(), group, payload, deadline };
             return match tokio::time::timeout_at(deadline, handler.handle(call)).await {
@@ -226,18 +255,17 @@ impl Transport {
 
     /// Serves peers until `shutdown` ends.
     #[boxed]
-    pub async fn serve(
-        self: Arc<Self>,
-        listener: Listener,
-        shutdown: BoxFuture<'static, ()>,
-    ) -> Result<(), tonic::transport::Error> {
-        let incoming = breakwater_identity::incoming(listener, self.credentials.clone());
-        tonic::transport::Server::builder()
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20)
-            .add_service(service(self.clone()))
-            .serve_with_incoming_shutdown(incoming, shutdown)
-            .await
+    pub async fn serve(self: Arc<Self>, listener: Listener, shutdown: BoxFuture<'static, ()>) -> io::Result<()> {
+        let served = spawn_priority(async move {
+            let incoming = breakwater_identity::incoming(listener.move_to_current_runtime()?, self.credentials.clone());
+            let server = tonic::transport::Server::builder()
+                .initial_stream_window_size(4 << 20)
+                .initial_connection_window_size(16 << 20)
+                .add_service(service(self.clone()));
+            server.serve_with_incoming_shutdown(incoming, shutdown).await.map_err(io::Error::other)
+        });
+        // The listener closes when the caller stops waiting.
+        AbortOnDropHandle::new(served).await?
     }
 }
 

@@ -34,6 +34,7 @@ pub const POINTS: &[&str] = &[
     "files.before_rename",
     "files.before_sync",
     "files.before_write",
+    "front.operation",
     "kv.after_sync",
     "kv.before_sync",
     "kv.before_write",
@@ -86,6 +87,8 @@ enum Action {
     Crash,
     Delay(Duration),
     Error,
+    /// A busy loop, until the plan is replaced.
+    Spin,
 }
 
 /// When a point does what its action says.
@@ -140,10 +143,11 @@ fn parse(text: &str) -> Result<Plan, BadPlan> {
         let action = match action.split_once(':') {
             None if action == "crash" => Action::Crash,
             None if action == "error" => Action::Error,
+            None if action == "spin" => Action::Spin,
             Some(("delay", ms)) => {
                 Action::Delay(Duration::from_millis(ms.parse().map_err(|_| BadPlan(format!("delay {ms:?}")))?))
             }
-            _ => return Err(BadPlan(format!("action {action:?} is none of crash, error, delay:MS"))),
+            _ => return Err(BadPlan(format!("action {action:?} is none of crash, error, spin, delay:MS"))),
         };
         points.insert(name.to_owned(), (action, trigger));
     }
@@ -191,6 +195,12 @@ fn hit(name: &'static str) -> Result<(), Injected> {
             Ok(())
         }
         Action::Error => Err(Injected(name)),
+        Action::Spin => {
+            while PLAN.lock().as_ref().and_then(|plan| plan.points.get(name)).is_some_and(|point| point.0 == action) {
+                (0..100_000).for_each(|_| std::hint::spin_loop());
+            }
+            Ok(())
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds a data node, runs it, and ends it in order.
 
 use crate::keys;
-use crate::registration::{REMOVED, deregistered, register, wait_while_removed};
+use crate::registration::{REMOVED, Refusal, deregistered, register, wait_while_removed};
 use crate::relay::ToControlNodes;
 use crate::settings::Settings;
 use crate::usage;
@@ -16,7 +16,7 @@ use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
 use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
 use breakwater_meta::records::NodeRecord;
-use breakwater_meta::{MetaClient, Mirror, MirrorMetrics};
+use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, removed};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
@@ -86,7 +86,7 @@ async fn serve(settings: Settings, shutdown: Shutdown, opened: &OnceLock<Member>
     tracing::info!(front = %node.server.local_addr(), "ready");
     let is_removed = tokio::select! {
         () = shutdown.asked() => false,
-        () = deregistered(&node.nodes, &common.name) => true,
+        () = deregistered(&node.nodes, &node.refusal) => true,
     };
     pages.not_ready("stopping");
     let bound = Duration::from_millis(settings.common.drain_ms);
@@ -102,6 +102,7 @@ async fn serve(settings: Settings, shutdown: Shutdown, opened: &OnceLock<Member>
 struct Running {
     groups: Arc<Groups>,
     nodes: Arc<Mirror>,
+    refusal: Refusal,
     server: Server,
     stop: tokio::sync::watch::Sender<bool>,
 }
@@ -132,6 +133,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     }
     let control: Vec<NodeName> = common.control.iter().map(|c| c.name.clone()).collect();
     let meta = MetaClient::new(transport.clone(), control.clone());
+    let refusal = Refusal { transport: transport.clone(), control: control.clone() };
+    wait_while_removed(&meta, &refusal, pages).await;
     let scope = Arc::new(Scope::new(common.account.clone(), common.region.clone()));
     let formats = Arc::new(Formats::default());
     let front_settings = FrontSettings {
@@ -178,6 +181,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     keys::load(&*member.store, &keys);
     tokio::spawn(keys::follow(transport.clone(), control.clone(), member.store.clone(), keys.clone()));
 
+    let states = Mirror::start_kept(meta.clone(), removed::NODE_STATES.to_vec(), member.store.clone(), clock.clone());
+    removed::refuse(states, transport.clone());
     let (stop, mut stopping) = tokio::sync::watch::channel(false);
     let rpc = Listener::bind(common.at(common.rpc_port)).await.context("rpc port")?;
     tokio::spawn(transport.clone().serve(
@@ -213,7 +218,6 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         raft_id: member.raft_id,
     };
     let context = front.context();
-    wait_while_removed(&meta, &common.name, pages).await;
     follow_formats(&common.name, &meta, &member.store, &clock, formats.clone()).await?;
     register(record, context.nodes.clone(), meta.clone()).await?;
     let meta_of_trails = meta.clone();
@@ -294,7 +298,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let routing = front.context();
     server.prefer_node(move || routing.router.preferred_node());
     pages.ready();
-    Ok(Running { groups, nodes: front.context().nodes.clone(), server, stop })
+    Ok(Running { groups, nodes: front.context().nodes.clone(), refusal, server, stop })
 }
 
 /// Refused where the region has moved on to a format that this build doesn't read. A node that has run before starts

@@ -4,7 +4,9 @@ use anyhow::{Result, ensure};
 use breakwater_dynamodb::tables::nodes::removed_key;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{Compare, MetaClient, Mirror, Op, Txn};
+use breakwater_net::idle;
 use breakwater_node::Pages;
+use breakwater_transport::Transport;
 use breakwater_types::NodeName;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,29 +17,41 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub const REMOVED: &str = "this node was removed from the region";
 
+/// Control nodes refuse the connections of a removed node, so it can't always read its own state.
+pub struct Refusal {
+    pub transport: Arc<Transport>,
+    pub control: Vec<NodeName>,
+}
+
+impl Refusal {
+    fn is_refused(&self) -> bool {
+        self.transport.is_refused_by(&self.control)
+    }
+}
+
 /// Returns `None` if the control store is unreachable.
-async fn is_removed(meta: &MetaClient, me: &NodeName) -> Option<bool> {
-    meta.get(&removed_key(me), Instant::now() + READ_TIMEOUT).await.ok().map(|entry| entry.is_some())
+async fn is_removed(meta: &MetaClient, refusal: &Refusal) -> Option<bool> {
+    let marker = meta.get(&removed_key(refusal.transport.name()), Instant::now() + READ_TIMEOUT).await;
+    // A refusal from before the node was added again must have expired, or it would stop the node.
+    if refusal.is_refused() { Some(true) } else { marker.ok().map(|entry| entry.is_some()) }
 }
 
 /// Waits while this node is removed. Without the control store, a node that isn't known to be removed starts.
-pub async fn wait_while_removed(meta: &MetaClient, me: &NodeName, pages: &Pages) {
-    if is_removed(meta, me).await != Some(true) {
+pub async fn wait_while_removed(meta: &MetaClient, refusal: &Refusal, pages: &Pages) {
+    if is_removed(meta, refusal).await != Some(true) {
         return;
     }
     pages.not_ready(REMOVED);
-    while is_removed(meta, me).await != Some(false) {
+    while is_removed(meta, refusal).await != Some(false) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Completes when this node's record has been deleted, which only its removal does.
-pub async fn deregistered(nodes: &Mirror, me: &NodeName) {
-    let mut changed = nodes.changed();
-    while nodes.get(&records::node_key(me)).is_some() {
-        if changed.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+/// Completes when this node is refused or its record has been deleted, which only its removal does.
+pub async fn deregistered(nodes: &Mirror, refusal: &Refusal) {
+    let key = records::node_key(refusal.transport.name());
+    while nodes.get(&key).is_some() && !refusal.is_refused() {
+        tokio::time::sleep(idle::aligned(POLL_INTERVAL)).await;
     }
 }
 

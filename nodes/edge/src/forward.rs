@@ -5,6 +5,7 @@ use crate::connections::{Activity, Connections, Full, Place};
 use crate::handover::{Outcome, idle, lend, supervise};
 use breakwater_handover::SentConnection;
 use breakwater_net::{Listener, Stream};
+use breakwater_runtime::slowdown;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -162,7 +163,7 @@ impl Forwarder {
 
     /// Tries the `preferred` front door first. A connection that doesn't get there stays where it ends up.
     async fn connect(&self, mut client: TcpStream, place: &Place, preferred: Option<&str>) -> Option<(Way, Open)> {
-        let deadline = tokio::time::Instant::now() + SEARCH_MAX;
+        let deadline = tokio::time::Instant::now() + slowdown::stretch(SEARCH_MAX);
         loop {
             let mut order = self.backends.order();
             order.sort_by_key(|backend| Some(&*backend.name) != preferred);
@@ -174,7 +175,9 @@ impl Forwarder {
                     Ok(given) => return Some((given, open)),
                     Err(client) => client,
                 };
-                match tokio::time::timeout(CONNECT_MAX, breakwater_net::connect(backend.address)).await {
+                match tokio::time::timeout(slowdown::stretch(CONNECT_MAX), breakwater_net::connect(backend.address))
+                    .await
+                {
                     Ok(Ok(server)) if backend.takes_connections() => {
                         return Some((Way::Copied(Stream::from_tcp(client).ok()?, server), open));
                     }

@@ -8,6 +8,7 @@ use crate::store_keys::StoreKeysHandler;
 use crate::vault::Vault;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
+use breakwater_meta::{Mirror, removed};
 use breakwater_node::{Pages, Shutdown};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
@@ -53,6 +54,7 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
     // This must not wait for the control store, whose nodes need their keys to open it.
     let nodes_with_stores = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql];
     transport.register(Kind::StoreKeys, &nodes_with_stores, Arc::new(StoreKeysHandler(vault.clone())));
+    removed::refuse(Mirror::start(meta.clone(), removed::NODE_STATES.to_vec()), transport.clone());
     let (stop, stopping) = tokio::sync::watch::channel(false);
     joining.serve(stopping).await?;
     joining.wait_for_control_store(pages).await?;

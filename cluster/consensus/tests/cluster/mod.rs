@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub const GROUP: GroupId = GroupId(1_000);
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command is `key length (1) | key | value`; it puts the value under the key.
 pub struct Map;

@@ -13,6 +13,7 @@ use crate::crash_guard;
 use breakwater_aws::AwsError;
 use breakwater_meta::{MetaClient, MetaError, Mirror};
 use breakwater_net::idle;
+use breakwater_runtime::stuck;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -243,7 +244,8 @@ impl Schedule {
         let started = Instant::now();
         let work = AssertUnwindSafe(async {
             crash_guard::fault_point("task.pass");
-            task.run(pass).await
+            let name = shared.status.lock().name;
+            stuck::named(stuck::Work::Task(name), task.run(pass)).await
         });
         let outcome = tokio::time::timeout(self.timeout, work.catch_unwind()).await;
         if outcome.is_err() {

@@ -6,6 +6,7 @@ use crate::scan::Scan;
 use crate::store::Versioned;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, Entry, MetaClient, MetaError, Op, Txn};
+use breakwater_runtime::stuck;
 use breakwater_types::{Scope, faults};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -70,7 +71,8 @@ impl Shared {
     }
 
     async fn process(&self, point: &'static str, key: &[u8], revision: u64, work: Work<'_>) -> bool {
-        match crash_guard::guarded(point, key, revision, work).await {
+        let name = stuck::Work::Task(self.status.lock().name);
+        match stuck::named(name, crash_guard::guarded(point, key, revision, work)).await {
             Guarded::Done(Ok(())) => return true,
             Guarded::Done(Err(e)) => self.report_failure(key, e.to_string()),
             Guarded::Panicked => {

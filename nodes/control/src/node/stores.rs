@@ -12,7 +12,7 @@ use breakwater_consensus::{
 };
 use breakwater_identity::CertificateMetrics;
 use breakwater_kms_contract::store_keys;
-use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, formats};
+use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, formats, removed};
 use breakwater_metrics_store::MetricsService;
 use breakwater_net::Listener;
 use breakwater_node::Pages;
@@ -147,6 +147,7 @@ impl Stores {
             }
         });
         MetaService::start(meta_group.clone(), machine, transport, clock.clone());
+        removed::refuse(Mirror::start(meta.clone(), removed::NODE_STATES.to_vec()), transport.clone());
         let rpc = Listener::bind(common.at(common.rpc_port)).await.context("rpc port")?;
         tokio::spawn(transport.clone().serve(rpc, network.stopped()));
 

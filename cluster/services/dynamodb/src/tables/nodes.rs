@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Holds a key `NODE/STATE` for each state other than active that applies to a node. Its value is the node's zone.
-pub const STATES: &[u8] = b"cluster/node-state/";
+pub const STATES: &[u8] = breakwater_meta::removed::NODE_STATES;
 const STATES_MAX: usize = 10_000;
 /// A paused node delays CreateTable by this much.
 const PLACEMENT_PING_TIMEOUT: Duration = Duration::from_millis(500);
