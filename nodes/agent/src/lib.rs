@@ -4,6 +4,7 @@
 mod commands;
 mod connection;
 mod host;
+mod log_rotation;
 mod metadata;
 mod packages;
 mod service;
@@ -75,6 +76,7 @@ fn run_on_host() -> ExitCode {
     run("host-agent", &common.clone(), |shutdown| async move {
         let pages = Pages::new(json!({"name": common.name, "kind": "agent", "zone": common.zone}));
         pages.register(|registry| registry.register_collector(Box::new(host::Host::new(&common.data_dir))));
+        tokio::spawn(log_rotation::run(service.log_dir.clone()));
         let service = Arc::new(Service::new(service, &common.run_dir));
         pages.register(|registry| service.register(registry));
         pages.set_status({

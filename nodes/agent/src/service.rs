@@ -28,7 +28,7 @@ pub struct ServiceSettings {
     name: String,
     program: PathBuf,
     config: PathBuf,
-    log_dir: PathBuf,
+    pub log_dir: PathBuf,
 }
 
 impl ServiceSettings {
