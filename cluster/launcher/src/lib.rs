@@ -21,6 +21,7 @@ mod host_commands;
 mod hosts;
 mod instances;
 mod last_error;
+mod load;
 mod logs;
 mod names;
 mod node_settings;

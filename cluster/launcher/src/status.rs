@@ -65,6 +65,17 @@ pub struct HostStatus {
     /// What a control node reports of the whole region.
     #[serde(skip)]
     region_problems: Vec<String>,
+    /// The delays by which the node has stretched its timeouts.
+    #[serde(default)]
+    pub slowdown: Slowdown,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Slowdown {
+    /// How late its timers fire.
+    pub scheduling_ms: u64,
+    /// To its slowest peer.
+    pub round_trip_ms: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -76,6 +87,9 @@ pub struct Status {
     /// The injected faults. Only the command `status` lists them.
     #[serde(default)]
     pub faults: Vec<String>,
+    /// Why the region is slow. It works all the same, so these aren't problems.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 const ROWS_MAX: usize = 40;
@@ -99,7 +113,9 @@ impl Status {
                 })
                 .collect()
         });
-        Status::of(hosts)
+        let mut status = Status::of(hosts);
+        status.warnings.extend(crate::load::Load::read().and_then(crate::load::Load::warning));
+        status
     }
 
     /// `(host, group)` of all leaders of groups whose description begins so.
@@ -161,6 +177,9 @@ impl Status {
         }
         if !self.faults.is_empty() {
             let _ = writeln!(out, "\nFAULTS (`chaos clear` ends them)\n- {}", self.faults.join("\n- "));
+        }
+        if !self.warnings.is_empty() {
+            let _ = writeln!(out, "\nSLOW (timeouts are longer meanwhile)\n- {}", self.warnings.join("\n- "));
         }
         if !self.problems.is_empty() {
             let _ = writeln!(out, "\nPROBLEMS");
@@ -255,6 +274,7 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
         balancers_unavailable: None,
         problems: Vec::new(),
         region_problems: Vec::new(),
+        slowdown: Slowdown::default(),
     };
     let texts = |list: &Value| Vec::<String>::deserialize(list).unwrap_or_default();
     let page = |port, path: &str| {
@@ -277,7 +297,8 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
             status.image = node["image"].as_str().map(str::to_owned);
             status.unavailable = node["unavailable"].as_str().map(str::to_owned);
             status.balancers_unavailable = node["balancers"]["unavailable"].as_str().map(str::to_owned);
-            status.problems = texts(&node["problems"]);
+            status.problems = [texts(&node["stuck_work"]), texts(&node["problems"])].concat();
+            status.slowdown = Slowdown::deserialize(&node["slowdown"]).unwrap_or_default();
             status.region_problems = texts(&node["region_problems"]);
             status.groups = node["groups"].as_array().cloned().unwrap_or_default();
         }

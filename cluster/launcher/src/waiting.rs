@@ -1,9 +1,10 @@
 //! Waits for hosts to be ready, or to fail.
 
 use crate::hosts::METRICS_PORT;
+use crate::load::{self, Load};
 use crate::{Host, Region, Status, pages};
 use anyhow::{Result, bail};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 /// A start fails once a node has crashed this often. A single crash may be transient, such as a port that was still in
@@ -11,6 +12,28 @@ use std::time::{Duration, Instant};
 const RESTARTS_MAX: u64 = 2;
 /// The time between checks for a crash loop.
 const CRASH_CHECK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// A shorter wait isn't reported.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// Measures for how long no host has made progress. Time on an overloaded machine counts less.
+#[derive(Default)]
+struct Progress {
+    /// Each host's steps so far, and each number of hosts that weren't ready. A host in a crash loop repeats its steps.
+    seen: HashSet<String>,
+    stalled: Duration,
+}
+
+impl Progress {
+    fn record<'a>(&mut self, waiting: impl ExactSizeIterator<Item = (&'a str, &'a str)>, elapsed: Duration) {
+        let known = self.seen.len();
+        self.seen.insert(waiting.len().to_string());
+        // What follows a colon is an error's text, which may differ each time.
+        let step = |reason: &str| reason.split(':').next().unwrap_or_default().replace(char::is_numeric, "");
+        self.seen.extend(waiting.map(|(host, reason)| format!("{host} {}", step(reason))));
+        self.stalled = if self.seen.len() > known { Duration::ZERO } else { self.stalled + elapsed };
+    }
+}
 
 /// The number of times that each host's node has been restarted after a crash.
 pub type RestartCounts = HashMap<String, u64>;
@@ -22,7 +45,7 @@ impl Region {
         hosts.into_iter().map(|host| (host.name, host.restarts.unwrap_or_default())).collect()
     }
 
-    /// Waits until all hosts are ready, and reports which ones are not.
+    /// Waits until all hosts are ready, and reports which ones are not. Fails after `timeout` without progress.
     pub fn wait_ready(&self, timeout: Duration, report: &mut dyn FnMut(&str)) -> Result<()> {
         self.wait(&self.hosts, timeout, report, &mut |_| Ok(()))
     }
@@ -78,7 +101,9 @@ impl Region {
         report: &mut dyn FnMut(&str),
         check: &mut dyn FnMut(&[&Host]) -> Result<()>,
     ) -> Result<()> {
-        let deadline = Instant::now() + timeout;
+        let began = Instant::now();
+        let mut polled_at = began;
+        let mut progress = Progress::default();
         let mut reported = String::new();
         let hosts: Vec<&Host> = hosts.iter().filter(|host| !self.driver.awaits_upgrade(host)).collect();
         loop {
@@ -89,14 +114,22 @@ impl Region {
             }
             check(&waiting.iter().map(|(host, _)| *host).collect::<Vec<_>>())?;
             let line = by_reason(&waiting);
-            if Instant::now() > deadline {
-                bail!("not ready after {} s: {line}. {} shows why", timeout.as_secs(), self.hints.command("logs"));
+            let factor = load::factor();
+            let elapsed = std::mem::replace(&mut polled_at, Instant::now()).elapsed().div_f64(factor);
+            progress.record(waiting.iter().map(|(host, reason)| (host.name.as_str(), reason.as_str())), elapsed);
+            if progress.stalled > timeout {
+                let overload = Load::read().and_then(Load::warning).map(|text| format!("; {text}")).unwrap_or_default();
+                let logs = self.hints.command("logs");
+                bail!("not ready after {} s: {line}{overload}. {logs} shows why", began.elapsed().as_secs());
             }
-            if line != reported && Instant::now() + timeout - Duration::from_secs(3) > deadline {
+            if line != reported && began.elapsed() > REPORT_DELAY {
+                if let Some(warning) = Load::read().and_then(Load::warning).filter(|_| reported.is_empty()) {
+                    report(&warning);
+                }
                 report(&format!("waiting for {line}"));
                 reported = line;
             }
-            std::thread::sleep(Duration::from_millis(25));
+            std::thread::sleep(POLL_INTERVAL.mul_f64(factor));
         }
     }
 
@@ -120,4 +153,24 @@ fn by_reason(waiting: &[(&Host, String)]) -> String {
         }
     }
     groups.iter().map(|(reason, hosts)| format!("{} ({reason})", hosts.join(", "))).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_step_or_a_ready_host_is_progress_and_a_crash_loop_is_not() {
+        let mut progress = Progress::default();
+        let mut stalled_s = |waiting: &[(&str, &str)]| {
+            progress.record(waiting.iter().copied(), Duration::from_secs(50));
+            progress.stalled.as_secs()
+        };
+        assert_eq!(stalled_s(&[("a1", "starting"), ("b1", "starting")]), 0);
+        assert_eq!(stalled_s(&[("a1", "starting"), ("b1", "starting")]), 50);
+        assert_eq!(stalled_s(&[("a1", "waiting for keys: attempt 1"), ("b1", "starting")]), 0);
+        assert_eq!(stalled_s(&[("a1", "waiting for keys: timed out")]), 0);
+        assert_eq!(stalled_s(&[("a1", "starting")]), 50);
+        assert_eq!(stalled_s(&[("a1", "waiting for keys: refused")]), 100);
+    }
 }

@@ -164,6 +164,18 @@ impl Status {
         let reachable = hosts.iter().filter(|host| host.is_reached());
         problems.extend(reachable.flat_map(|host| &host.region_problems).cloned().collect::<BTreeSet<_>>());
         problems.extend(groups(&hosts).iter().filter_map(GroupHealth::problem));
-        Status { hosts, problems, faults: Vec::new() }
+        Status { warnings: delays(&hosts), hosts, problems, faults: Vec::new() }
     }
+}
+
+/// Names the host that measures the longest delay of each kind.
+fn delays(hosts: &[HostStatus]) -> Vec<String> {
+    let longest = |delay_ms: fn(&HostStatus) -> u64| {
+        hosts.iter().map(|host| (delay_ms(host), &host.name)).max().filter(|(ms, _)| *ms > 0)
+    };
+    let scheduling = longest(|host| host.slowdown.scheduling_ms)
+        .map(|(ms, host)| format!("the machine is overloaded: {host} waits {ms} ms for a processor"));
+    let round_trip = longest(|host| host.slowdown.round_trip_ms)
+        .map(|(ms, host)| format!("a round trip from {host} to another node takes {ms} ms"));
+    scheduling.into_iter().chain(round_trip).collect()
 }
