@@ -10,6 +10,8 @@ mod packages;
 mod service;
 mod session;
 
+pub use packages::fuzz_apt;
+
 use anyhow::{Context, Result};
 use breakwater_node::{Common, Pages, Source, run, settings};
 use breakwater_types::NodeKind;

@@ -186,6 +186,21 @@ fn take_doubles(from: &mut &[u8], count: usize) -> Option<Vec<f64>> {
     Some(packed::read(from, count)?.into_iter().map(|integer| integer as f64 / factor).collect())
 }
 
+/// A target of `tests/fuzz`. Each nine bytes are a step in time and a value, which a block must return exactly.
+pub fn fuzz_metric_block(data: &[u8]) {
+    let mut points = Points::new();
+    let mut unix_s = 1_795_448_000;
+    for [step, value @ ..] in data.as_chunks::<9>().0 {
+        unix_s += i64::from(step / 2);
+        let value = if step % 2 == 0 { f64::from_le_bytes(*value) } else { i64::from_le_bytes(*value) as f64 / 100.0 };
+        // PutMetricData rejects larger values.
+        if value.abs() <= 2_f64.powi(360) {
+            add(&mut points, Unit::numbered(0), unix_s, &Stats::of(value));
+        }
+    }
+    assert_eq!(read(&write(&points)), Some(points));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -22,6 +22,7 @@ mod packed;
 mod read;
 mod service;
 
+pub use block::fuzz_metric_block;
 pub use layout::{FIVE_MINUTES_DAYS, HOURS_DAYS, MINUTES_DAYS, SECONDS_S};
 pub use names::NamePage;
 pub use read::{Point, Range};

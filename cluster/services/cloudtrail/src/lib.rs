@@ -15,6 +15,7 @@ mod tags;
 mod trails;
 
 pub use context::Context;
+pub use selectors::fuzz_event_selectors;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};

@@ -138,6 +138,15 @@ fn matches(mut pattern: &[Symbol], text: &str) -> bool {
     }
 }
 
+/// A target of `tests/fuzz`: a filter's value and a text, on two lines. A value that matches still does between `*`s.
+pub fn fuzz_ec2_filter(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let (value, text) = text.split_once('\n').unwrap_or((&text, ""));
+    if value.len() <= VALUE_CHARS_MAX && !value.ends_with('\\') && matches(&parse(value), text) {
+        assert!(matches(&parse(&format!("*{value}*")), &format!("a{text}z")));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,6 +25,8 @@ mod tags;
 mod volumes;
 
 pub use context::{Context, Parts, Roles, Settings};
+pub use filters::fuzz_ec2_filter;
+pub use instances::fuzz_key_pair;
 pub use launch_templates::merge_launch_template;
 pub use networks::{BalancerInterface, balancer_role_arn};
 pub use store::{Store, VERSION_KEY};

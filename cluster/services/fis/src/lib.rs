@@ -24,6 +24,8 @@ mod templates;
 mod tests;
 mod validation;
 
+pub use parameters::fuzz_action_parameter;
+
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_faults_contract::hosts::FaultController;
 use breakwater_meta::{MetaClient, Mirror};

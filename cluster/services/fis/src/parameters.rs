@@ -147,6 +147,17 @@ impl<'a> Values<'a> {
     }
 }
 
+/// A target of `tests/fuzz`, for the values of an action's parameters.
+pub fn fuzz_action_parameter(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Some(duration_ms) = parse_duration_ms(&text) {
+        assert_eq!(parse_duration_ms(&format!("PT{}S", duration_ms / 1_000)), Some(duration_ms));
+    }
+    if let Some(parameters) = parse_document_parameters(&text) {
+        assert_eq!(parse_document_parameters(&parameters.to_string()), Some(parameters));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -37,6 +37,7 @@ mod users;
 
 pub use shapes::{key_id, unique_id};
 pub use store::Context;
+pub use user_credentials::fuzz_pem;
 
 use breakwater_aws::{Arn, AwsError, Call, ConditionKeys, Identity, OperationEntry, Protocol, Service, entry};
 use breakwater_guard::records::{self, Kind, ManagedPolicy, User};

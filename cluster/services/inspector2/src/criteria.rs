@@ -93,6 +93,23 @@ impl Criteria {
     }
 }
 
+/// A target of `tests/fuzz`. Criteria match exactly if each of their members does.
+pub fn fuzz_criteria(data: &[u8]) {
+    let Ok(json) = serde_json::from_slice(data) else { return };
+    let Ok(criteria) = Criteria::parse(&json, &[&["title", "score", "tags", "packages"]]) else { return };
+    let tags = Tags::from([("team".to_owned(), "shop".to_owned())]);
+    let field = |name: &str| {
+        Some(match name {
+            "title" => Field::text("CVE-2026-1"),
+            "score" => Field::Number(Some(7.5)),
+            "tags" => Field::Tags(&tags),
+            _ => Field::Objects(vec![json!({"name": "libc6", "epoch": 0})]),
+        })
+    };
+    let each_matches = criteria.0.iter().all(|member| Criteria(vec![member.clone()]).matches(field));
+    assert_eq!(criteria.matches(field), each_matches);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,6 +19,8 @@ mod store;
 mod tags;
 mod vulnerabilities;
 
+pub use criteria::fuzz_criteria;
+
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_compute_contract::View;
 use breakwater_meta::{MetaClient, Mirror};

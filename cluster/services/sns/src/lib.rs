@@ -34,6 +34,7 @@ mod topics;
 mod undelivered;
 
 pub use context::Context;
+pub use retry_policy::fuzz_retry_policy;
 pub use service_message::{Publisher, Rejection, ServiceMessage};
 pub use start::{Settings, start};
 pub use topic_permissions::TopicPermissions;

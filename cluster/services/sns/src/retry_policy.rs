@@ -124,6 +124,17 @@ impl RetryPolicy {
     }
 }
 
+/// A target of `tests/fuzz`. A policy has a bounded delay for each of its retries, and for no other.
+pub fn fuzz_retry_policy(data: &[u8]) {
+    let Some(policy) = serde_json::from_slice(data).ok().and_then(|json| RetryPolicy::parse(&json).ok()) else {
+        return;
+    };
+    let delays: Vec<Duration> = (0..=RETRIES_MAX).filter_map(|retry| policy.delay(retry)).collect();
+    assert_eq!(delays.len(), policy.num_retries as usize);
+    assert!(delays.iter().all(|delay| delay.as_secs() <= policy.max_delay_target));
+    assert_eq!(RetryPolicy::parse(&policy.describe()), Ok(policy));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

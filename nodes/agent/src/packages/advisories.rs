@@ -40,7 +40,7 @@ type Update = (String, String, String);
 
 /// A binary package of an update.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Download {
+pub struct Download {
     size_bytes: u64,
     /// As `libpq5:amd64=15.20-0+deb12u1`.
     specifier: String,
@@ -229,7 +229,7 @@ async fn output(directory: &Path, program: &str, args: &[&str]) -> Result<String
 }
 
 /// Reads lines like `libpq5/stable-security 15.20-0+deb12u1 amd64 [upgradable from: 15.18-0+deb12u1]`.
-fn parse_upgradable(listing: &str) -> Vec<String> {
+pub fn parse_upgradable(listing: &str) -> Vec<String> {
     let specifier = |line: &str| {
         let (before, _) = line.split_once(" [upgradable from")?;
         let mut words = before.rsplit(' ');
@@ -241,7 +241,7 @@ fn parse_upgradable(listing: &str) -> Vec<String> {
 
 /// `offered` has the paragraphs of `apt-cache show`. `installed` has a line with the name, source and source version of
 /// each package.
-fn group_by_source(offered: &str, installed: &str) -> BTreeMap<Update, Vec<Download>> {
+pub fn group_by_source(offered: &str, installed: &str) -> BTreeMap<Update, Vec<Download>> {
     let installed: BTreeMap<&str, &str> = installed.lines().filter_map(|line| line.split_once(' ')).collect();
     let parse = |paragraph: &str| {
         let field = |name: &str| paragraph.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));

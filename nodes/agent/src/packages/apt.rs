@@ -176,6 +176,19 @@ fn parse_policies<'t>(text: &'t str, security_sources: &HashSet<&str>) -> HashMa
     policies.into_iter().collect()
 }
 
+/// A target of `tests/fuzz`, for dpkg's database and apt's output, which repeat what packages and mirrors contain.
+pub fn fuzz_apt(data: &[u8]) {
+    let paragraphs = super::dpkg::parse(data).expect("it is in memory");
+    assert!(paragraphs.iter().all(|one| !one.package.source.is_empty() && !one.package.source_version.is_empty()));
+    let text = String::from_utf8_lossy(data);
+    for policy in parse_policies(&text, &security_sources(&text)).values() {
+        assert!(policy.upgrade().is_none_or(|version| version != policy.installed));
+    }
+    // They become arguments of apt.
+    assert!(super::advisories::parse_upgradable(&text).iter().all(|name| !name.contains(char::is_whitespace)));
+    super::advisories::group_by_source(&text, &text);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,7 @@ mod install;
 mod inventory;
 mod patch;
 
+pub use apt::fuzz_apt;
 pub use inventory::report as report_inventory;
 pub use patch::patch;
 

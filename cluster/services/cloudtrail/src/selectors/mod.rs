@@ -7,3 +7,4 @@ mod wire;
 
 pub use get_event_selectors::GetEventSelectors;
 pub use put_event_selectors::PutEventSelectors;
+pub use read::fuzz_event_selectors;

@@ -195,6 +195,23 @@ fn read_field(field: Field) -> Result<FieldSelector, AwsError> {
     Ok(selector)
 }
 
+/// A target of `tests/fuzz`: a pair of basic and advanced selectors. Only selectors of data events select one.
+pub fn fuzz_event_selectors(data: &[u8]) {
+    let Ok((basic, advanced)) = serde_json::from_slice(data) else { return };
+    let Ok(selectors) = selectors(basic, advanced) else { return };
+    let event = breakwater_audit::trails::Facts {
+        data: true,
+        source: "s3.amazonaws.com",
+        name: "GetObject",
+        read_only: true,
+        kind: "AwsApiCall",
+        identity_arn: "arn:aws:iam::111122223333:user/ann",
+        from_console: false,
+        resources: &[("AWS::S3::Object", "arn:aws:s3:::bucket/key")],
+    };
+    assert!(selectors.of_data() || !selectors.select(&event));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -177,6 +177,13 @@ pub fn generate_ed25519() -> Option<GeneratedKey> {
     Some(GeneratedKey { fingerprint: public.fingerprint(), public, private_pem: pem("OPENSSH PRIVATE KEY", &file) })
 }
 
+/// A target of `tests/fuzz`. An imported key is the same in `authorized_keys`.
+pub fn fuzz_key_pair(data: &[u8]) {
+    let Some(key) = SshPublicKey::parse(&String::from_utf8_lossy(data)) else { return };
+    assert!(!key.fingerprint().is_empty());
+    assert_eq!(SshPublicKey::parse(&key.openssh()), Some(key));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

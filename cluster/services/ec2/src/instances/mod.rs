@@ -21,6 +21,7 @@ mod tasks;
 mod types;
 
 pub use hosts::{host_in, on_host_report};
+pub use key_formats::fuzz_key_pair;
 pub use key_pairs::key_pair_name;
 pub use launch_request::{RunRequest, resolve_image_id};
 pub use lifecycle::reboot;

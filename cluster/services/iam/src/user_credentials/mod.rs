@@ -25,6 +25,7 @@ pub use list_service_specific_credentials::ListServiceSpecificCredentials;
 pub use reset_service_specific_credential::ResetServiceSpecificCredential;
 pub use service_specific::ServiceSpecificCredential;
 pub use signing_certificate::SigningCertificate;
+pub use ssh_format::fuzz_pem;
 pub use ssh_public_key::SshPublicKey;
 pub use update::Update;
 pub use upload_signing_certificate::UploadSigningCertificate;

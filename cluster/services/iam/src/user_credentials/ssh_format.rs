@@ -110,6 +110,20 @@ pub fn fingerprint(blob: &[u8]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
+/// A target of `tests/fuzz`, for uploaded keys and certificates. A key can be read in both encodings that IAM returns.
+pub fn fuzz_pem(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(key) = read(&text) {
+        assert_eq!(read(&ssh(&key)).as_ref(), Ok(&key));
+        let encoded = pem(&key).expect("the key was validated");
+        assert_eq!(read(&encoded).map(|again| pem(&again)), Ok(Some(encoded)));
+    }
+    if let Ok(certificate) = crate::pem::certificate(&text) {
+        assert!(crate::pem::expires(&certificate).is_ok());
+        let _ = crate::pem::check_chain(&certificate, &text);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
