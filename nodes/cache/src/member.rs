@@ -23,7 +23,7 @@ use crate::sealed_dump::DumpCipher;
 use crate::server::{LEASE_FILE, Server};
 use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User};
 use breakwater_net::Listener;
-use breakwater_supervisor::Retry;
+use breakwater_supervisor::{Retry, Timeout};
 use configuring::Certificate;
 use std::collections::BTreeMap;
 use std::fs;
@@ -77,8 +77,8 @@ struct Member {
     restarts: u32,
     failures: u32,
     proxy: Option<(Arc<Proxy>, JoinHandle<()>)>,
-    /// Since when a primary without data has been waiting for an unreachable standby.
-    waiting_since: Option<Instant>,
+    /// The wait of a primary without data for an unreachable standby.
+    standby_wait: Option<Timeout>,
     created_at: Instant,
     /// When the last lease that this member granted as a replica expires.
     granted_until_ms: u64,
@@ -114,7 +114,7 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         restarts: 0,
         failures: 0,
         proxy: None,
-        waiting_since: None,
+        standby_wait: None,
         created_at: Instant::now(),
         granted_until_ms: 0,
         // The mirror may be stale at first.
@@ -377,6 +377,10 @@ impl Member {
         self.applied = Some(applied);
         self.rejected.clear();
         Ok(())
+    }
+
+    fn server_pid(&self) -> Option<u32> {
+        self.server.as_ref().and_then(Server::pid)
     }
 
     fn session(&self) -> Result<&Session, CacheError> {

@@ -3,6 +3,7 @@
 use crate::error::CacheError;
 use crate::server::dial;
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, User};
+use breakwater_supervisor::Timeout;
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
@@ -43,6 +44,12 @@ const DENIED: &str = "-psync -replconf -acl|setuser -acl|deluser -acl|load -acl|
     -cluster|flushslots -cluster|forget -cluster|links -cluster|meet -cluster|replicate -cluster|reset -cluster|saveconfig \
     -cluster|set-config-epoch -cluster|setslot";
 
+/// A cache's parameters follow these, and so override them.
+const DEFAULTS: &str = "\
+cluster-require-full-coverage no
+repl-backlog-size 16mb
+";
+
 /// Replicas detect a dead primary within seconds, and resume with a partial resynchronization.
 const COMMON: &str = "\
 port 0
@@ -58,7 +65,6 @@ appendonly no
 repl-diskless-sync yes
 repl-diskless-sync-delay 0
 repl-diskless-load swapdb
-repl-backlog-size 16mb
 repl-timeout 5
 repl-ping-replica-period 1
 ";
@@ -101,7 +107,7 @@ fn quoted(value: &str) -> String {
 
 /// Returns the configuration file. `visible_dir` is the path under which the server sees its folder.
 pub fn config(record: &CacheRecord, n: u8, address: IpAddr, visible_dir: &str) -> String {
-    let mut text = String::new();
+    let mut text = DEFAULTS.to_owned();
     let mut set = |name: &str, value: &str| text.push_str(&format!("{name} {}\n", quoted(value)));
     // The certificate's files are also in this folder.
     set("dir", visible_dir);
@@ -134,6 +140,7 @@ pub struct Session {
     /// None once the connection is closed or a reply was missed, because later replies would be matched to the wrong
     /// command.
     connection: Mutex<Option<BufReader<UnixStream>>>,
+    server_pid: Option<u32>,
 }
 
 /// An RDB file that a running server streams.
@@ -143,6 +150,7 @@ pub struct RdbStream {
     end: Vec<u8>,
     buffer: Vec<u8>,
     is_complete: bool,
+    server_pid: Option<u32>,
 }
 
 impl RdbStream {
@@ -150,8 +158,9 @@ impl RdbStream {
     pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, CacheError> {
         while !self.is_complete && self.buffer.len() < bytes + self.end.len() {
             self.buffer.reserve(READ_BYTES);
-            let read = tokio::time::timeout(COMMAND_TIMEOUT, self.connection.read_buf(&mut self.buffer)).await;
-            if read.map_err(|_| CacheError::Timeout("more data of the copy"))?? == 0 {
+            let timeout = Timeout::for_response(COMMAND_TIMEOUT, self.server_pid);
+            let read = timeout.run(self.connection.read_buf(&mut self.buffer)).await;
+            if read.ok_or(CacheError::Timeout("more data of the copy"))?? == 0 {
                 return Err(CacheError::ConnectionLost);
             }
             if self.buffer.ends_with(&self.end) {
@@ -224,9 +233,10 @@ async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply>
 
 impl Session {
     pub async fn open(folder: &Path, secret: &str) -> Result<Session, CacheError> {
-        let stream = tokio::time::timeout(COMMAND_TIMEOUT, dial(folder, SOCKET)).await;
-        let stream = stream.map_err(|_| CacheError::Timeout("a connection to the server"))??;
-        let session = Session { connection: Mutex::new(Some(BufReader::new(stream))) };
+        let stream = Timeout::for_response(COMMAND_TIMEOUT, None).run(dial(folder, SOCKET)).await;
+        let stream = stream.ok_or(CacheError::Timeout("a connection to the server"))??;
+        let server_pid = stream.peer_cred()?.pid().and_then(|pid| u32::try_from(pid).ok());
+        let session = Session { connection: Mutex::new(Some(BufReader::new(stream))), server_pid };
         session.call(&["AUTH", INTERNAL_USER, secret], COMMAND_TIMEOUT).await?;
         Ok(session)
     }
@@ -263,8 +273,8 @@ impl Session {
             }
             io::Result::Ok(outcome)
         };
-        let result = tokio::time::timeout(timeout, round_trip).await;
-        let reply = result.map_err(|_| CacheError::Timeout("a reply from the server"))??;
+        let result = Timeout::for_response(timeout, self.server_pid).run(round_trip).await;
+        let reply = result.ok_or(CacheError::Timeout("a reply from the server"))??;
         *slot = Some(connection);
         reply
     }
@@ -340,10 +350,11 @@ impl Session {
                 }
             }
         };
-        let end = tokio::time::timeout(SYNC_START_TIMEOUT, read_marker)
+        let end = Timeout::for_response(SYNC_START_TIMEOUT, self.server_pid)
+            .run(read_marker)
             .await
-            .map_err(|_| CacheError::Timeout("the copy to start"))??;
-        Ok(RdbStream { connection, end, buffer: Vec::new(), is_complete: false })
+            .ok_or(CacheError::Timeout("the copy to start"))??;
+        Ok(RdbStream { connection, end, buffer: Vec::new(), is_complete: false, server_pid: self.server_pid })
     }
 
     /// Shuts the server down, which sends no reply. Returns false if it refuses because it failed to save; it then
@@ -397,7 +408,7 @@ mod tests {
     #[tokio::test]
     async fn a_session_survives_an_error_reply_but_not_a_closed_connection() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let session = Session { connection: Mutex::new(Some(BufReader::new(ours))) };
+        let session = Session { connection: Mutex::new(Some(BufReader::new(ours))), server_pid: None };
         theirs.write_all(b"-ERR first\r\n-ERR second\r\n+PONG\r\n").await.unwrap();
         let pipeline = session.all(&[vec!["A"], vec!["B"]]).await;
         assert!(matches!(pipeline, Err(CacheError::CommandRejected(text)) if text == "ERR first"));
@@ -414,6 +425,7 @@ mod tests {
             end: b"-end-".to_vec(),
             buffer: Vec::new(),
             is_complete: false,
+            server_pid: None,
         };
         tokio::spawn(async move {
             for part in [&b"abcdef-e"[..], b"ghi", b"j-en", b"d-"] {

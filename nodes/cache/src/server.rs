@@ -4,7 +4,7 @@
 use crate::error::CacheError;
 use crate::redis::SOCKET;
 use breakwater_handover::Preload;
-use breakwater_supervisor::{Programs, SupervisorError};
+use breakwater_supervisor::{Programs, SupervisorError, Timeout};
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -13,10 +13,10 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
-use tokio::time::Instant;
 
 /// The name of the lease file in the server's folder.
 pub const LEASE_FILE: &str = "lease";
+/// How long a server may make no progress while it starts, and while it saves its data and stops.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -105,9 +105,9 @@ impl Server {
         command.kill_on_drop(true);
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let mut server = Server { child: command.spawn().map_err(failed)? };
-        let deadline = Instant::now() + START_TIMEOUT;
+        let mut timeout = Timeout::for_progress(START_TIMEOUT, server.pid());
         while dial(folder, socket).await.is_err() {
-            if !server.is_running() || Instant::now() > deadline {
+            if !server.is_running() || timeout.has_expired() {
                 let exit_code = server.child.try_wait().ok().flatten().and_then(|status| status.code());
                 server.kill().await;
                 return Err(CacheError::StartFailed { program: program.to_owned(), exit_code, log: log.to_owned() });
@@ -129,9 +129,9 @@ impl Server {
     /// Waits for the exit after a shutdown command. Returns false if the server failed or had to be killed, in which
     /// case it saved nothing.
     pub async fn wait_for_exit(mut self) -> bool {
-        match tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await {
-            Ok(result) => result.is_ok_and(|status| status.success()),
-            Err(_) => {
+        match Timeout::for_progress(STOP_TIMEOUT, self.pid()).run(self.child.wait()).await {
+            Some(result) => result.is_ok_and(|status| status.success()),
+            None => {
                 self.kill().await;
                 false
             }

@@ -30,7 +30,7 @@ pub enum SupervisorError {
     PeerFailed { node: NodeName, reason: String },
     #[error("{program}: {source}")]
     ProgramIo { program: String, source: io::Error },
-    #[error("{0} timed out")]
+    #[error("{0} timed out without making progress")]
     ProgramTimeout(String),
     /// `reason` is the last line of the program's error output.
     #[error("{program}: {reason}")]

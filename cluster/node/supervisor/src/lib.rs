@@ -6,14 +6,18 @@
 pub mod cgroups;
 mod error;
 mod peers;
+mod processes;
 mod programs;
 mod records;
 mod tasks;
+mod timeout;
 mod usage;
 
 pub use error::{Retry, SupervisorError};
 pub use peers::Peers;
+pub use processes::Activity;
 pub use programs::{Programs, User};
 pub use records::Records;
 pub use tasks::supervise_all;
+pub use timeout::Timeout;
 pub use usage::{cpu_seconds, free_memory, owner};

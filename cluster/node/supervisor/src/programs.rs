@@ -5,7 +5,8 @@
 //! `/dev/null` if the host's isn't world-writable: a linker that root ran with that output path leaves it so, which
 //! breaks programs.
 
-use crate::SupervisorError;
+use crate::processes::kill_tree;
+use crate::{SupervisorError, Timeout};
 use breakwater_handover::Preload;
 use std::ffi::OsStr;
 use std::fs;
@@ -14,7 +15,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use tokio::process::Command;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::{Child, Command};
 
 const MOUNT_POINT: &str = "/mnt";
 const NULL: &str = "/dev/null";
@@ -186,6 +188,7 @@ impl Programs {
     }
 
     /// Runs a program to completion and returns its output. `arguments` receives the path under which it sees `folder`.
+    /// The program is killed, with its children, if it makes no progress for `timeout` or the caller gives up.
     pub async fn run(
         &self,
         folder: &Path,
@@ -194,18 +197,69 @@ impl Programs {
         timeout: Duration,
     ) -> Result<String, SupervisorError> {
         let (mut command, visible_dir) = self.command(folder, program);
-        command
-            .args(arguments(&visible_dir))
-            .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .current_dir("/")
-            .env("LC_ALL", "C");
-        let output = tokio::time::timeout(timeout, command.output()).await;
-        let output = output.map_err(|_| SupervisorError::ProgramTimeout(program.to_owned()))?;
-        let output = output.map_err(|source| SupervisorError::ProgramIo { program: program.to_owned(), source })?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(SupervisorError::program_failed(program, &String::from_utf8_lossy(&output.stderr))),
+        command.args(arguments(&visible_dir)).current_dir("/").env("LC_ALL", "C");
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let failed = |source| SupervisorError::ProgramIo { program: program.to_owned(), source };
+        let mut running = RunningProgram(command.spawn().map_err(failed)?);
+        let child = &mut running.0;
+        let timeout = Timeout::for_progress(timeout, child.id());
+        let finish = async {
+            let (output, errors) = tokio::try_join!(read_text(child.stdout.take()), read_text(child.stderr.take()))?;
+            Ok((child.wait().await?, output, errors))
+        };
+        let finished = timeout.run(finish).await.ok_or_else(|| SupervisorError::ProgramTimeout(program.to_owned()))?;
+        let (status, output, errors) = finished.map_err(failed)?;
+        if status.success() { Ok(output) } else { Err(SupervisorError::program_failed(program, &errors)) }
+    }
+}
+
+/// Kills a program's children too, which would otherwise keep writing to its folder.
+struct RunningProgram(Child);
+
+impl Drop for RunningProgram {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0.id() {
+            kill_tree(pid);
         }
+    }
+}
+
+async fn read_text(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(mut pipe) = pipe {
+        pipe.read_to_end(&mut bytes).await?;
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_millis(600);
+
+    async fn run_script(script: &str) -> Result<String, SupervisorError> {
+        let arguments = |_: &str| vec!["-c".to_owned(), script.to_owned()];
+        Programs::new("/bin".into(), None).run(Path::new("/"), "bash", arguments, TIMEOUT).await
+    }
+
+    #[tokio::test]
+    async fn a_program_may_outlast_its_timeout_while_a_child_works() {
+        assert_eq!(run_script("(while [ $SECONDS -lt 3 ]; do :; done); echo done").await.unwrap(), "done\n");
+    }
+
+    #[tokio::test]
+    async fn a_program_without_progress_is_killed_with_its_children() {
+        let pid_file = std::env::temp_dir().join(format!("breakwater-idle-program-{}", std::process::id()));
+        let result = run_script(&format!("sleep 600 & echo $! >{}; wait", pid_file.display())).await;
+        assert!(matches!(result, Err(SupervisorError::ProgramTimeout(_))));
+        let child = fs::read_to_string(&pid_file).unwrap();
+        fs::remove_file(pid_file).unwrap();
+        let exited = async {
+            while fs::read_link(format!("/proc/{}/cwd", child.trim())).is_ok() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), exited).await.unwrap();
     }
 }

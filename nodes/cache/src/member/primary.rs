@@ -8,11 +8,14 @@ use crate::proxy::{Fence, now_ms};
 use crate::redis::number;
 use breakwater_cache_contract::servers::{self, CacheRecord, NodeRequest, NodeResponse, Report};
 use breakwater_failover::Group;
+use breakwater_supervisor::Timeout;
 use futures::future::join_all;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const CALL_TIMEOUT: Duration = Duration::from_millis(400);
+/// A standby that has the only copy must not pass for unreachable on a busy machine.
+const SLOW_CALL_TIMEOUT: Duration = Duration::from_millis(1_400);
 /// A standby that hasn't renewed the lease for this long is dropped, and the primary continues without it.
 const STANDBY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a new cache waits for its first replica.
@@ -101,8 +104,9 @@ impl Member {
     /// Fetches the reports of the other members. A report is None if its host doesn't respond.
     async fn peer_reports(&self, record: &CacheRecord) -> Vec<(u8, Option<Report>)> {
         let others = record.members.iter().filter(|member| member.n != self.key.1);
+        let timeout = if self.standby_wait.is_some() { SLOW_CALL_TIMEOUT } else { CALL_TIMEOUT };
         let fetch = |n: u8, host| async move {
-            let response = self.host.peers.call(host, &NodeRequest::Reports, CALL_TIMEOUT).await;
+            let response = self.host.peers.call(host, &NodeRequest::Reports, timeout).await;
             let Ok(NodeResponse::Reports { reports, .. }) = response else { return (n, None) };
             let report = reports.into_iter().find(|report| report.id == self.key.0 && report.n == n);
             (n, Some(report.unwrap_or_default()))
@@ -142,6 +146,7 @@ impl Member {
         }
         let peer_reports = self.peer_reports(record).await;
         if let Some(primary) = Self::successor(&peer_reports) {
+            self.standby_wait = None;
             let group = Group { generation: group.generation + 1, primary, standby: None, is_promoting: true };
             if self.write_group(revision, record, group).await? {
                 tracing::info!(
@@ -156,11 +161,11 @@ impl Member {
         // An unreachable standby may be promoted at any moment, until it is dropped from the record.
         let is_unreachable = |n: u8| peer_reports.iter().any(|(other, report)| *other == n && report.is_none());
         if group.standby.is_some_and(is_unreachable)
-            && self.waiting_since.get_or_insert_with(Instant::now).elapsed() < LOST_DATA_TIMEOUT
+            && !self.standby_wait.get_or_insert_with(|| Timeout::for_response(LOST_DATA_TIMEOUT, None)).has_expired()
         {
             return Err(CacheError::NotReady("the primary has lost its data, and its standby is unreachable"));
         }
-        self.waiting_since = None;
+        self.standby_wait = None;
         if group.standby.is_some() {
             self.write_group(revision, record, group.without_standby()).await?;
             return Ok(false);
@@ -186,9 +191,9 @@ impl Member {
         };
         match stepped_down {
             Some(NodeResponse::SteppedDown { offset }) => {
-                let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+                let mut timeout = Timeout::for_response(CATCH_UP_TIMEOUT, self.server_pid());
                 while number(&self.session()?.info("replication").await?, "slave_repl_offset") < offset {
-                    if Instant::now() > deadline {
+                    if timeout.has_expired() {
                         tracing::warn!(
                             cache = self.key.0,
                             "timed out waiting for the previous primary's last writes, promoting anyway"

@@ -5,7 +5,7 @@ use crate::cluster::{self, ClusterNode, InitialRole, Peer};
 use crate::error::CacheError;
 use breakwater_cache_contract::servers::CacheRecord;
 use breakwater_cache_contract::shards::{Range, Shard, expand, server_id};
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, Timeout};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -65,8 +65,8 @@ impl Member {
 
     /// Waits until a newly started primary serves its slots, so that clients are delayed instead of rejected.
     pub(super) async fn await_cluster(&self, record: &CacheRecord) {
-        let deadline = Instant::now() + READY_TIMEOUT;
-        while record.shard.is_some() && Instant::now() < deadline {
+        let mut timeout = Timeout::for_response(READY_TIMEOUT, self.server_pid());
+        while record.shard.is_some() && !timeout.has_expired() {
             let Ok(session) = self.session() else { return };
             if matches!(session.cluster_is_ready().await, Ok(true)) {
                 return;
