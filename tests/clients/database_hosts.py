@@ -13,6 +13,8 @@ from databases import describe
 from own_region import wait_for
 
 HOSTS = pathlib.Path(os.environ["BREAKWATER_ROOT"], os.environ.get("BREAKWATER_NAME", "breakwater"), "hosts")
+PAGE_BYTES = 8_192
+SEGMENT_BYTES = 16 << 20
 
 
 def host_in(zone: str) -> str:
@@ -73,6 +75,20 @@ class Server:
                 return cursors[-1].fetchall() if cursors[-1].description else []
         finally:
             os.close(folder)
+
+    def startup_pid(self) -> int:
+        """The process that replays a replica's WAL."""
+        return self.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")[0][0]
+
+    def damage_unreplayed_wal(self) -> None:
+        """Zeroes a page in the middle of what a replica has flushed and not replayed."""
+        [(timeline, replayed, flushed)] = wait_for("the replica streams", lambda: self.execute(
+            "SELECT received_tli, pg_last_wal_replay_lsn() - '0/0', flushed_lsn - '0/0' FROM pg_stat_wal_receiver"))
+        page = int(replayed + flushed) // 2 // PAGE_BYTES * PAGE_BYTES
+        assert replayed + PAGE_BYTES < page < flushed - PAGE_BYTES
+        segment, offset = divmod(page, SEGMENT_BYTES)
+        with (self.files / "pg_wal" / f"{timeline:08X}{segment >> 8:08X}{segment & 0xFF:08X}").open("r+b") as file:
+            os.pwrite(file.fileno(), bytes(PAGE_BYTES), offset)
 
     def remove_wal(self) -> None:
         """Writes until the present WAL segment is removed. Small limits stand in for the gigabytes that this usually takes."""

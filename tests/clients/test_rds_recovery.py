@@ -121,7 +121,7 @@ def test_a_standby_that_replays_for_long_is_promoted_when_it_is_done(session, rd
         with paused(startup):
             ask(session, rds, pair, "CREATE TABLE unreplayed AS SELECT 1 AS n")
             outage.enter_context(killed(primary))
-            wait_for("the promotion is requested", (server.files / "promote").exists)
+            wait_for("the standby is chosen", lambda: zones(rds, pair)[0] == standby)
             # The fault lasts longer than the 25 s that one wait for a promotion used to have.
             end = time.monotonic() + 27
             while time.monotonic() < end:
@@ -132,6 +132,58 @@ def test_a_standby_that_replays_for_long_is_promoted_when_it_is_done(session, rd
         assert ask(session, rds, pair, "SELECT n FROM unreplayed ORDER BY n") == [(1,), (2,)]
         assert (server.pid(), server.execute("SELECT timeline_id FROM pg_control_checkpoint()")) == (pid, [(timeline + 1,)])
     assert has_standby(rds, pair) == (standby, primary)
+
+
+def write_unreplayed_rows(session, rds, instance, replica_server, table):
+    """Commits 5,000 rows, and damages their WAL on a replica whose replay is paused."""
+    ask(session, rds, instance, f"CREATE TABLE {table} AS SELECT generate_series(1, 5000) AS n")
+    [(end,)] = ask(session, rds, instance, "SELECT pg_current_wal_flush_lsn()::text")
+    has_received = f"SELECT 1 WHERE pg_last_wal_receive_lsn() >= '{end}'"
+    wait_for("the replica has received them", lambda: replica_server.execute(has_received))
+    replica_server.damage_unreplayed_wal()
+
+
+@pytest.mark.no_retry
+def test_a_requested_failover_waits_for_the_replay_and_a_stuck_standby_is_dropped(session, rds, pair):
+    server = Server(rds, pair, has_standby(rds, available(rds, pair))[1])
+    with paused(server.startup_pid()):
+        write_unreplayed_rows(session, rds, pair, server, "requested")
+        rds.reboot_db_instance(DBInstanceIdentifier=pair, ForceFailover=True)
+        wait_for("its server is restarted", lambda: any("replay stands still" in line for line in server.node_log()))
+    has_standby(rds, available(rds, pair))
+    assert ask_again(session, rds, pair, "SELECT count(*) FROM requested") == [(5000,)]
+
+
+@pytest.mark.no_retry
+def test_the_primary_resumes_if_its_standby_has_damaged_wal(session, rds, pair):
+    primary, standby = has_standby(rds, available(rds, pair))
+    server = Server(rds, pair, standby)
+    with contextlib.ExitStack() as outage:
+        with paused(server.startup_pid()):
+            write_unreplayed_rows(session, rds, pair, server, "unprompted")
+            outage.enter_context(killed(primary))
+            wait_for("the standby is chosen", lambda: zones(rds, pair)[0] == standby)
+        wait_for("the outcome", lambda: status(rds, pair) == "available" or "lose commits" in str(errors(rds, pair)))
+        assert "a promotion would lose commits" in errors(rds, pair).get("instance", "")
+    wait_for_event(rds, pair, "failover cancelled")
+    assert has_standby(rds, available(rds, pair)) == (primary, standby)
+    fail_over(rds, pair)
+    assert ask_again(session, rds, pair, "SELECT count(*) FROM unprompted") == [(5000,)]
+
+
+@pytest.mark.skipif(not LONG, reason="needs BREAKWATER_LONG=1")
+@pytest.mark.no_retry
+def test_a_replica_with_damaged_wal_is_promoted_only_if_the_operator_accepts_the_loss(session, rds, single, undo):
+    replica = available(rds, add_replica(rds, undo, single))
+    server = Server(rds, replica)
+    with paused(server.startup_pid()):
+        write_unreplayed_rows(session, rds, single, server, "promoted")
+        rds.promote_read_replica(DBInstanceIdentifier=replica, BackupRetentionPeriod=0)
+        wait_for("it no longer streams", lambda: server.execute("SHOW primary_conninfo") == [("",)])
+    wait_for("it says why it waits", lambda: "a promotion would lose commits" in str(errors(rds, replica)))
+    (server.files.parent / "accept-wal-loss").touch()
+    assert ask_again(session, rds, available(rds, replica), "SELECT to_regclass('promoted')") == [(None,)]
+    assert not (server.files.parent / "accept-wal-loss").exists()
 
 
 @pytest.mark.no_retry

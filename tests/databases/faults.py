@@ -17,11 +17,14 @@ from typing import Any
 import boto3
 import psycopg
 from botocore.config import Config
+from botocore.exceptions import ClientError
 
 PASSWORD, NAME = "secret99", "faults"
 FAULTS, PATIENCE = 5, 120
 # Of the first database's server, on its host.
 SERVER_PORT = 25_432
+PAGE_BYTES = 8_192
+SEGMENT_BYTES = 16 << 20
 BREAKWATER = os.environ["BREAKWATER_BIN"]
 HOSTS = pathlib.Path(os.environ["BREAKWATER_ROOT"], os.environ["BREAKWATER_NAME"], "hosts")
 # Each host's databases are on a file system of their own, so that it alone can be full.
@@ -234,6 +237,68 @@ def kill_file_systems(host: str) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def fail_over() -> None:
+    """Requests a failover. Only the refusal during an earlier failover or reboot is retried."""
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        # The previous fault may have hit the control nodes.
+        wait_for("the control nodes respond", describe)
+        try:
+            rds.reboot_db_instance(DBInstanceIdentifier=NAME, ForceFailover=True)
+            return
+        except ClientError as error:
+            if error.response["Error"]["Code"] != "InvalidDBInstanceState" or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
+
+
+def data_directory(host: str) -> pathlib.Path:
+    """The plaintext of the database's files on a host."""
+    folder = (HOSTS / host / "data" / describe()["DbiResourceId"]).resolve()
+    mounts = [pathlib.Path(f"/proc/{pid}/root{folder}/unlocked/pg") for pid in file_systems_of(host)]
+    return next(path for path in [*mounts, folder / "pg"] if path.exists())
+
+
+def query_server(files: pathlib.Path, sql: str) -> tuple | None:
+    # The folder's path is too long for a socket's address.
+    folder = os.open(files / "pg_stat_tmp", os.O_RDONLY)
+    try:
+        with psycopg.connect(host=f"/proc/self/fd/{folder}", port=SERVER_PORT, user="rdsadmin", dbname="postgres") as server:
+            return server.execute(sql).fetchone()
+    finally:
+        os.close(folder)
+
+
+def damage_wal(is_requested: bool) -> None:
+    """Holds up the standby's replay, zeroes a page of the WAL that it has acknowledged, and causes a failover."""
+    wait_for("no failover is pending", lambda: describe()["DBInstanceStatus"] == "available")
+    primary, standby = wait_for("a standby", pair)
+    print(f"  the WAL on {standby} is damaged, and {'a failover is requested' if is_requested else 'the primary is killed'}")
+    files = data_directory(standby)
+    startup, = wait_for("it replays", lambda: query_server(files, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
+    os.kill(startup, signal.SIGSTOP)
+    try:
+        grow(1, PATIENCE)
+        timeline, replayed = wait_for("it lags", lambda: query_server(files, f"""
+            SELECT received_tli, pg_last_wal_replay_lsn() - '0/0' FROM pg_stat_wal_receiver
+            WHERE flushed_lsn - pg_last_wal_replay_lsn() > {8 * PAGE_BYTES}"""))
+        segment, offset = divmod((int(replayed) // PAGE_BYTES + 4) * PAGE_BYTES, SEGMENT_BYTES)
+        with (files / "pg_wal" / f"{timeline:08X}{segment >> 8:08X}{segment & 0xFF:08X}").open("r+b") as file:
+            os.pwrite(file.fileno(), bytes(PAGE_BYTES), offset)
+        if is_requested:
+            fail_over()
+        else:
+            breakwater("chaos", "kill", primary)
+        # Replay that resumes earlier would find the damage before the failover is decided.
+        wait_for("the standby is chosen or dropped", lambda: pair() != (primary, standby))
+    finally:
+        with suppress(ProcessLookupError):
+            os.kill(startup, signal.SIGCONT)
+    if not is_requested:
+        breakwater("chaos", "start", primary)
+    wait_for("the instance recovers", lambda: describe()["DBInstanceStatus"] == "available")
+
+
 def faults(primary: str, standby: str, dice: random.Random, is_encrypted: bool) -> list[tuple[str, Callable[[], None]]]:
     long, short = dice.uniform(2, 8), dice.uniform(0.5, 3)
     one = dice.choice([primary, primary, standby])
@@ -242,10 +307,6 @@ def faults(primary: str, standby: str, dice: random.Random, is_encrypted: bool) 
     def cut(*rules: str) -> None:
         with dropped(*rules):
             time.sleep(long)
-
-    def fail_over() -> None:
-        # RDS refuses the request while an earlier reboot is in progress.
-        wait_for("a failover is accepted", lambda: rds.reboot_db_instance(DBInstanceIdentifier=NAME, ForceFailover=True))
 
     all_faults = [
         (f"{one} is killed for {short:.1f} s", lambda: kill([one], short)),
@@ -285,6 +346,8 @@ def run(seed: int, is_encrypted: bool) -> None:
             what, fault = dice.choice(faults(hosts[0], hosts[1], dice, is_encrypted))
             print(f"  {what}", flush=True)
             fault()
+        if seed % 4 in (1, 2):
+            damage_wal(is_requested=seed % 4 == 1)
         wait_for("a standby", pair)
         before = sum(len(writer.acknowledged) for writer in all_of_them)
         wait_for("writes go on", lambda: sum(len(writer.acknowledged) for writer in all_of_them) > before + 20)

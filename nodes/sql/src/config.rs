@@ -11,7 +11,7 @@ use breakwater_sql_contract::{ExternalSource, REPLICATION_ROLES, replication_rol
 use breakwater_supervisor::Programs;
 use std::fs;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 /// The settings of all servers. Replicas detect a dead primary and reconnect within seconds.
@@ -97,6 +97,17 @@ fn quoted(value: &str) -> String {
 }
 
 impl Primary {
+    /// For a replica that is about to be promoted, and must receive nothing more.
+    pub fn none() -> Primary {
+        Primary {
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            port: 0,
+            name: String::new(),
+            is_standby: true,
+            external: None,
+        }
+    }
+
     /// The same primary, with the timeouts that suit a copy.
     pub fn for_copy(&self) -> Primary {
         Primary { is_standby: false, ..self.clone() }
@@ -181,7 +192,7 @@ impl ServerConfig {
         let standby = self.standby.as_ref().map(|name| format!("\"{name}\""));
         set("synchronous_standby_names", &standby.unwrap_or_default());
         if let Some(primary) = &self.primary {
-            if primary.external.as_ref().is_none_or(|source| source.role.is_some()) {
+            if *primary != Primary::none() && primary.external.as_ref().is_none_or(|source| source.role.is_some()) {
                 set("primary_conninfo", &primary.conninfo(visible_dir));
             }
             if primary.external.is_some() {
@@ -192,6 +203,8 @@ impl ServerConfig {
                 set("wal_receiver_timeout", "20s");
             } else {
                 set("wal_receiver_timeout", "2s");
+                // A failover waits for the replay.
+                set("recovery_min_apply_delay", "0");
             }
         }
         if let Some(recovery) = &self.recovery {

@@ -6,13 +6,17 @@
 //!   has no standby, and records a standby only once that is in sync.
 //! - The primary of an earlier generation is killed immediately, and becomes a replica through `pg_rewind` or a new
 //!   copy.
+//! - A replica is promoted only when it has replayed every complete record that it received ([`promotion`]).
 
 mod copying;
+mod creation;
 mod encryption;
 mod external;
 mod lags;
 mod primary;
 mod privileges;
+mod promotion;
+mod replay;
 mod replica;
 mod replica_standby;
 mod resizing;
@@ -39,6 +43,7 @@ use breakwater_sql_contract::{DatabaseRecord, Report, StorageKey};
 use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use external::ReplicationRoles;
+use replay::Replay;
 use resizing::{Sizing, fit_to_host};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -134,6 +139,8 @@ struct Database {
     /// Since when the disk has been full. A primary then rejects writes, and a replica can't be the standby.
     full_since: Option<Instant>,
     run_log: RunLog,
+    /// How often `initdb` has timed out.
+    creation_timeouts: u32,
     /// The backoff of copies and restores. It is reset when a replica streams steadily.
     backoff: Backoff,
     /// The `psql` whose temporary slot makes the source retain WAL until a new copy has caught up.
@@ -142,6 +149,7 @@ struct Database {
     receiver: Option<(String, Instant)>,
     /// The position that a replica has replayed.
     replayed: Option<u64>,
+    replay: Replay,
     /// For a replica that accepts no queries, the segment that it is replaying, and since when.
     stall: Option<(Option<String>, Instant)>,
     replication_roles: ReplicationRoles,
@@ -186,10 +194,12 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
         sizing: Sizing::default(),
         full_since: None,
         run_log: RunLog::default(),
+        creation_timeouts: 0,
         backoff: Backoff::default(),
         wal_hold: None,
         receiver: None,
         replayed: None,
+        replay: Replay::default(),
         stall: None,
         replication_roles: ReplicationRoles::default(),
         host,
@@ -228,7 +238,9 @@ fn replica_name(generation: u64, node: &NodeName) -> String {
 impl Database {
     async fn reconcile_until_removed(&mut self) {
         let mut last_problem = String::new();
+        let mut last_step = Instant::now();
         loop {
+            self.discount_delay(std::mem::replace(&mut last_step, Instant::now()).elapsed());
             let revision = self.host.region.databases.revision(&self.id);
             let error = match self.reconcile().await {
                 Ok(true) => {

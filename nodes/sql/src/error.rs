@@ -6,6 +6,9 @@ use breakwater_supervisor::{Retry, SupervisorError};
 use std::io;
 use tokio::task::JoinError;
 
+/// The previous primary recognizes [`SqlError::ReplayIncomplete`] by this prefix.
+pub const REPLAY_INCOMPLETE: &str = "a promotion would lose commits: ";
+
 #[derive(Debug, thiserror::Error)]
 pub enum SqlError {
     #[error(transparent)]
@@ -36,6 +39,8 @@ pub enum SqlError {
     /// Another server or host has to make progress first.
     #[error("{0}")]
     NotReady(String),
+    #[error("{REPLAY_INCOMPLETE}the replay stands still at {0}, before the end of the WAL, which may be damaged")]
+    ReplayIncomplete(String),
     #[error("unexpected response: expected {0}")]
     UnexpectedResponse(&'static str),
     #[error("WAL file {0} was removed while it was being archived")]
@@ -85,6 +90,7 @@ impl SqlError {
             | Self::NotRunning
             | Self::Timeout(_)
             | Self::NotReady(_)
+            | Self::ReplayIncomplete(_)
             | Self::UnexpectedResponse(_)
             | Self::WalRemoved(_)
             | Self::KeyRefused(_)

@@ -27,6 +27,7 @@ mod node;
 mod parameters;
 mod pieces;
 mod rdsutils;
+mod received_wal;
 mod region;
 mod restore;
 mod server;

@@ -11,6 +11,7 @@ use crate::server::send;
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_encrypted_fs::READY_MESSAGE;
 use breakwater_sql_contract::StorageKey;
+use breakwater_supervisor::Timeout;
 use breakwater_types::formats::INTEGRITY;
 use rustix::process::{Signal, geteuid};
 use std::fs::{self, DirBuilder, File};
@@ -65,8 +66,9 @@ pub async fn check_support() -> Result<(), SqlError> {
     }
     let device = File::options().read(true).write(true).open("/dev/fuse");
     device.map_err(|error| unavailable(format!("failed to open /dev/fuse: {error}")))?;
-    let output = tokio::time::timeout(MOUNT_TIMEOUT, command().stdin(Stdio::null()).output()).await;
-    let output = output.map_err(|_| SqlError::Timeout("a mount namespace"))??;
+    let process = command().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let output = Timeout::for_progress(MOUNT_TIMEOUT, process.id()).run(process.wait_with_output()).await;
+    let output = output.ok_or(SqlError::Timeout("a mount namespace"))??;
     if output.status.success() {
         return Ok(());
     }
@@ -123,10 +125,10 @@ impl Mount {
         std::thread::Builder::new()
             .name(process::NAME.to_owned())
             .spawn(move || read_output(output, &folder, ready))?;
-        match tokio::time::timeout(MOUNT_TIMEOUT, is_ready).await {
-            Ok(Ok(Ok(()))) => {}
-            Ok(Ok(Err(reason))) => return Err(unavailable(reason)),
-            Ok(Err(_)) | Err(_) => return Err(SqlError::Timeout("the database's files to be mounted")),
+        match Timeout::for_progress(MOUNT_TIMEOUT, Some(pid)).run(is_ready).await {
+            Some(Ok(Ok(()))) => {}
+            Some(Ok(Err(reason))) => return Err(unavailable(reason)),
+            Some(Err(_)) | None => return Err(SqlError::Timeout("the database's files to be mounted")),
         }
         let root = Path::new(&format!("/proc/{pid}/root")).join(plaintext.strip_prefix("/").unwrap_or(&plaintext));
         // In a user namespace, the kernel refuses writes to the root until it has fetched its owner.

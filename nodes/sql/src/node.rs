@@ -18,7 +18,7 @@ use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown};
 use breakwater_sql_contract::{ArchiveRecord, Parameter, Report};
-use breakwater_supervisor::{Programs, supervise_all};
+use breakwater_supervisor::{Programs, Timeout, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
 use parking_lot::Mutex;
@@ -158,9 +158,9 @@ impl Host {
             .first()
             .and_then(|row| position(row.first()?.as_ref()?))
             .ok_or(SqlError::UnexpectedResponse("a WAL position"))?;
-        let deadline = Instant::now() + ARCHIVE_TIMEOUT;
+        let mut timeout = Timeout::for_response(ARCHIVE_TIMEOUT, None);
         while self.archived.lock().get(id).is_none_or(|archived| *archived < end) {
-            if Instant::now() > deadline {
+            if timeout.has_expired() {
                 return Err(SqlError::Timeout("the WAL to be archived"));
             }
             self.archive_requested.notify_waiters();

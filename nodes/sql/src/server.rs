@@ -3,7 +3,7 @@
 use crate::error::SqlError;
 use crate::session::SOCKETS;
 use breakwater_handover::Preload;
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Activity, Programs, Timeout};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::net::{SocketAddr, SocketAddrV4};
@@ -46,11 +46,15 @@ fn kill(pid: u32) {
     send(pid, Signal::KILL);
 }
 
+/// The pid in a server's pid file.
+pub fn recorded_pid(folder: &Path) -> Option<u32> {
+    fs::read_to_string(folder.join("postmaster.pid")).ok()?.lines().next()?.trim().parse().ok()
+}
+
 /// Kills a leftover server, and removes its lock files. The pid in its pid file may have been reused by another
 /// process.
 pub fn clean_up_stale_server(folder: &Path, port: u16) {
-    let pid_file = fs::read_to_string(folder.join("postmaster.pid")).unwrap_or_default();
-    if let Some(pid) = pid_file.lines().next().and_then(|pid| pid.trim().parse::<u32>().ok()) {
+    if let Some(pid) = recorded_pid(folder) {
         let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         // A server's working directory is its data folder, under whatever path its mount namespace uses. An exited
         // process has none.
@@ -106,13 +110,21 @@ impl Server {
         matches!(self.child.try_wait(), Ok(None))
     }
 
+    /// The pid and the title of the startup process, which replays WAL.
+    fn startup_process(&self) -> Option<(u32, String)> {
+        let with_title = |pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?));
+        children(self.pid).into_iter().filter_map(with_title).find(|(_, title)| title.starts_with("postgres: startup"))
+    }
+
     /// The last word of the startup process's title, which names the segment that it is replaying.
     pub fn recovery_title(&self) -> Option<String> {
-        let titles =
-            children(self.pid).into_iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
-        let mut startup = titles.filter(|title| title.starts_with("postgres: startup"));
         // The words before the segment alternate while it waits.
-        startup.next()?.split(['\0', ' ']).rfind(|word| !word.is_empty()).map(str::to_owned)
+        self.startup_process()?.1.split(['\0', ' ']).rfind(|word| !word.is_empty()).map(str::to_owned)
+    }
+
+    /// Whether the startup process is using or waiting for a CPU or the disk.
+    pub fn is_replaying(&self) -> bool {
+        self.startup_process().is_some_and(|(pid, _)| Activity::of(pid).is_working())
     }
 
     pub fn reload(&self) {
@@ -123,7 +135,7 @@ impl Server {
     pub async fn stop(mut self) {
         for (signal, timeout) in [(Signal::INT, STOP_TIMEOUT), (Signal::QUIT, QUIT_TIMEOUT)] {
             send(self.pid, signal);
-            if tokio::time::timeout(timeout, self.child.wait()).await.is_ok() {
+            if Timeout::for_response(timeout, Some(self.pid)).run(self.child.wait()).await.is_some() {
                 return;
             }
         }

@@ -2,6 +2,8 @@
 //! a socket address, so the folder is opened first and addressed by its descriptor.
 
 use crate::error::SqlError;
+use crate::server::recorded_pid;
+use breakwater_supervisor::Timeout;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -21,7 +23,10 @@ const SESSION_OPTIONS: &str = "-c default_transaction_read_only=off -c default_t
     -c pg_stat_statements.track=none -c auto_explain.log_min_duration=-1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub struct Session(Client);
+pub struct Session {
+    client: Client,
+    server_pid: Option<u32>,
+}
 
 impl Session {
     pub async fn open(folder: &Path, port: u16, database: &str) -> Result<Session, SqlError> {
@@ -33,20 +38,21 @@ impl Session {
             .user(SUPERUSER)
             .dbname(database);
         config.options(SESSION_OPTIONS);
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, config.connect(NoTls)).await;
-        let (client, connection) = connected.map_err(|_| SqlError::Timeout("a connection to the server"))??;
+        let server_pid = recorded_pid(folder);
+        let connected = Timeout::for_response(CONNECT_TIMEOUT, server_pid).run(config.connect(NoTls)).await;
+        let (client, connection) = connected.ok_or(SqlError::Timeout("a connection to the server"))??;
         tokio::spawn(connection);
-        Ok(Session(client))
+        Ok(Session { client, server_pid })
     }
 
     pub fn is_closed(&self) -> bool {
-        self.0.is_closed()
+        self.client.is_closed()
     }
 
     /// The rows of all statements, as text.
     pub async fn query(&self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, SqlError> {
-        let result = tokio::time::timeout(timeout, self.0.simple_query(sql)).await;
-        let response = result.map_err(|_| SqlError::Timeout("the result of a query"))??;
+        let result = Timeout::for_response(timeout, self.server_pid).run(self.client.simple_query(sql)).await;
+        let response = result.ok_or(SqlError::Timeout("the result of a query"))??;
         let rows = response.into_iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
                 Some((0..row.len()).map(|column| row.get(column).map(str::to_owned)).collect())

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 /// The prefix of [`crate::Report::problem`] when the database's parameters keep its server from starting. A report
 /// can't have a field for this, because earlier builds must be able to read it.
 pub const INCOMPATIBLE_PARAMETERS: &str = "the server doesn't start with its parameters: ";
+/// The [`crate::Report::problem`] of a standby for whose replay a requested failover has to wait.
+pub const REPLAY_BEHIND: &str = "it hasn't replayed the WAL that it has received";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {

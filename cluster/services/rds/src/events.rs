@@ -52,7 +52,15 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
     let (was, is, primary) = (&before.group, &now.group, &now.group.primary);
     let is_new_generation = is.generation > was.generation;
     let is_promoted = before.source.is_some() && now.source.is_none();
-    if is_new_generation && !is_promoted {
+    let is_cancelled = was.is_promoting && was.generation > 1 && was.primary != *primary && before.source.is_none();
+    if is_new_generation && is_cancelled {
+        let message = format!(
+            "Multi-AZ instance failover cancelled. The standby on {} can't replay all of its WAL, which may be \
+             damaged. {primary} has every commit, and remains the primary.",
+            was.primary
+        );
+        events.push(("failover", message));
+    } else if is_new_generation && !is_promoted {
         let message = format!("Multi-AZ instance failover started. {primary} replaces {} as the primary.", was.primary);
         events.push(("failover", message));
     }

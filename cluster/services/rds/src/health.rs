@@ -5,7 +5,9 @@ use crate::events::Event;
 use crate::instances::external_replica::termination;
 use crate::instances::{is_creating, owner_of};
 use breakwater_meta::records::from_stored;
-use breakwater_sql_contract::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
+use breakwater_sql_contract::{
+    DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, REPLAY_BEHIND, Report,
+};
 use breakwater_types::NodeName;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -37,6 +39,10 @@ impl<'r> Server<'r> {
             Server::Unreachable => Some(format!("host {node} is unreachable")),
             Server::Reported(report) => report?.problem.as_ref().map(|problem| format!("on {node}, {problem}")),
         }
+    }
+
+    pub fn is_replay_behind(self) -> bool {
+        self.running().is_some_and(|report| report.problem.as_deref() == Some(REPLAY_BEHIND))
     }
 
     /// PostgreSQL's error, if the parameters keep the server from starting.

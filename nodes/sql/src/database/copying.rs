@@ -7,6 +7,7 @@ use crate::credentials;
 use crate::error::SqlError;
 use crate::files::remove_tree;
 use crate::node::Host;
+use crate::received_wal;
 use crate::server::clean_up_stale_server;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest};
 use breakwater_supervisor::Programs;
@@ -20,7 +21,7 @@ use std::time::Duration;
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The folder, next to the server's, that receives a copy. It also holds the certificate, because the copy's own folder
 /// must be empty.
-const STAGING: &str = "copy";
+pub(super) const STAGING: &str = "copy";
 const DATA: &str = "data";
 
 /// A permit to copy a database. The read replicas of one source take turns on each host, because a copy costs the
@@ -198,6 +199,7 @@ impl Database {
         (source, primary): (&DatabaseRecord, &Primary),
     ) -> Result<(), SqlError> {
         self.kill().await;
+        received_wal::remove_position(&self.folder)?;
         let (files, port) = (self.files.clone(), record.port());
         tokio::task::spawn_blocking(move || clean_up_stale_server(&files, port)).await?;
         // A replica's files can't be rewound: `pg_rewind` briefly starts the server as a primary, which writes WAL that
@@ -274,6 +276,7 @@ impl Database {
 
     /// Replaces this host's files with the fetched copy. The server must have stopped.
     fn install(&mut self) -> Result<(), SqlError> {
+        received_wal::remove_position(&self.folder)?;
         let _ = remove_tree(&self.files);
         fs::rename(self.storage.root.join(STAGING).join(DATA), &self.files)?;
         fs::File::open(&self.storage.root)?.sync_all()?;

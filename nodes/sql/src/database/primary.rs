@@ -1,21 +1,16 @@
 //! Reconciles a primary: creates or restores it, promotes it, and adds a standby.
 
-use super::{
-    CHECKPOINT_TIMEOUT, Database, FAILURES_MAX, POLL_INTERVAL, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT, State,
-    replica_name,
-};
+use super::{CHECKPOINT_TIMEOUT, Database, FAILURES_MAX, POLL_INTERVAL, QUERY_TIMEOUT, State, replica_name};
 use crate::archiver::Archiver;
-use crate::config::Primary;
 use crate::error::SqlError;
 use crate::files::remove_tree;
 use crate::restore;
 use crate::server::clean_up_stale_server;
-use crate::session::{SUPERUSER, position};
+use crate::session::position;
 use breakwater_failover::Group;
 use breakwater_sql_contract::{DatabaseRecord, Report, Restore, Role};
-use breakwater_supervisor::{Programs, Retry};
+use breakwater_supervisor::{Programs, Retry, Timeout};
 use breakwater_types::NodeName;
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -26,9 +21,6 @@ const FIRST_STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
 const RESTART_DELAY: Duration = Duration::from_millis(2_500);
 /// How long a new standby may take to catch up. After that, the commits that wait for it continue without it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first major version in which ICU can provide a database's default collation.
-const ICU_VERSION_MIN: u32 = 15;
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Database {
     pub(super) async fn reconcile_primary(
@@ -44,9 +36,13 @@ impl Database {
             }
             self.require_room()?;
             match &record.restore {
-                None => self.create(programs, &record.version).await?,
+                None => self.create(programs, record).await?,
                 Some(restore) => return self.restore(programs, revision, record, restore).await,
             }
+        }
+        if is_promoting && self.was_primary_in(generation.saturating_sub(2)) {
+            // The failover of the generation in between was cancelled.
+            self.save_state(State { is_primary: true, generation, ..State::default() })?;
         }
         if !self.state.is_primary {
             if self.state.may_have_diverged || !is_promoting {
@@ -168,69 +164,6 @@ impl Database {
         }
     }
 
-    async fn sync_disk(&self) -> Result<(), SqlError> {
-        let disk = fs::File::open(&self.folder)?;
-        Ok(tokio::task::spawn_blocking(move || rustix::fs::syncfs(disk)).await?.map_err(std::io::Error::from)?)
-    }
-
-    /// Creates an empty database.
-    async fn create(&mut self, programs: &Programs, version: &str) -> Result<(), SqlError> {
-        let _ = remove_tree(&self.files);
-        fs::create_dir_all(&self.files)?;
-        programs.chown(&self.files)?;
-        // Syncing each file through FUSE takes much longer than syncing the disk once.
-        let is_encrypted = self.mount.is_some();
-        // Unlike the locale en_US.UTF-8, ICU is installed wherever PostgreSQL is.
-        let has_icu = version.split('.').next().and_then(|major| major.parse::<u32>().ok()) >= Some(ICU_VERSION_MIN);
-        let collation: &[&str] = if has_icu { &["--locale-provider=icu", "--icu-locale=en-US"] } else { &[] };
-        let arguments = |visible_dir: &str| {
-            let fixed = [
-                "--auth-local=peer",
-                "--auth-host=reject",
-                "--encoding=UTF8",
-                "--locale=C.UTF-8",
-                "--data-checksums",
-                "--no-instructions",
-                "-U",
-                SUPERUSER,
-                "-D",
-                visible_dir,
-            ];
-            let optional = collation.iter().copied().chain(is_encrypted.then_some("--no-sync"));
-            fixed.into_iter().chain(optional).map(str::to_owned).collect()
-        };
-        programs.run(&self.files, "initdb", arguments, SLOW_OPERATION_TIMEOUT).await?;
-        if is_encrypted {
-            self.sync_disk().await?;
-        }
-        self.save_state(State { is_primary: true, generation: 1, ..State::default() })
-    }
-
-    async fn promote(&mut self, programs: &Programs, record: &DatabaseRecord) -> Result<(), SqlError> {
-        let generation = record.group.generation;
-        if self.server.is_none() {
-            // The server starts as a replica without a reachable primary, and is promoted from its current position.
-            let placeholder = Primary {
-                address: self.host.address,
-                port: record.port(),
-                name: "nobody".to_owned(),
-                is_standby: true,
-                external: None,
-            };
-            let minimum = self.minimum_limits(programs).await;
-            self.ensure_running(programs, self.replica_settings(record, placeholder, minimum)).await?;
-        }
-        // The promotion continues after the wait times out. The server must keep its standby settings until it has
-        // replayed all WAL.
-        let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
-        if self.query_value(promote, PROMOTION_TIMEOUT).await? != "t" {
-            return Err(SqlError::Timeout("the server to replay its WAL before its promotion"));
-        }
-        self.save_state(State { is_primary: true, generation, ..State::default() })?;
-        // Until this checkpoint, `pg_rewind` sees the old timeline, and concludes that other servers need no rewind.
-        self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await.map(|_| ())
-    }
-
     /// Makes one of the other hosts the standby, after which commits wait for it.
     async fn add_standby(
         &mut self,
@@ -254,13 +187,13 @@ impl Database {
             self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await?;
             let flushed = self.query_value("SELECT pg_current_wal_flush_lsn()", QUERY_TIMEOUT).await?;
             let flushed = position(&flushed).ok_or(SqlError::UnexpectedResponse("a WAL position"))?;
-            let deadline = Instant::now() + SYNC_TIMEOUT;
+            let mut timeout = Timeout::for_response(SYNC_TIMEOUT, None);
             loop {
                 let report = self.host.region.report_of(node, &self.id).await;
                 if report.is_ok_and(|report| is_streaming(&report) && report.flushed >= flushed) {
                     break;
                 }
-                if Instant::now() > deadline {
+                if timeout.has_expired() {
                     self.ensure_running(programs, self.desired_config(record, None, None)).await?;
                     return Err(SqlError::NotReady(format!("the standby on {node} didn't catch up in time")));
                 }

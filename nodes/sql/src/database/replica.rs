@@ -1,15 +1,18 @@
 //! Reconciles a replica, which is the standby or a read replica.
 
+use super::replay::ReplayState;
 use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, State, external, replica_name};
 use crate::backoff::Backoff;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::is_wal_removed;
 use crate::error::SqlError;
 use crate::limits::Limits;
+use crate::received_wal;
 use crate::session::position;
 use crate::wal::{SEGMENT_BYTES, branch_point, names, pending_timeline};
-use breakwater_sql_contract::{DatabaseRecord, Role};
+use breakwater_sql_contract::{DatabaseRecord, REPLAY_BEHIND, Role};
 use breakwater_supervisor::Programs;
+use breakwater_types::formats::INTEGRITY;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -22,6 +25,8 @@ const STEADY_STREAM_AGE: Duration = Duration::from_secs(3);
 const STALL_REPORT_DELAY: Duration = Duration::from_secs(10);
 /// After this long a stalled replica is restarted, or copied again if it never became consistent.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// A reconciliation step that takes longer was delayed by a pause of this node, or by a busy machine.
+const STEP_MAX: Duration = Duration::from_secs(5);
 const WAL_REMOVED: &str = "needs WAL that its source has removed";
 const CONTROL_FILE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,13 +59,17 @@ impl Database {
         revision: u64,
         record: &DatabaseRecord,
     ) -> Result<(), SqlError> {
-        let Some((source, primary)) = self.primary(record)? else { return self.poll_replication().await };
+        let Some((source, primary)) = self.primary(record)? else {
+            self.cancel_failed_failover(revision, record).await?;
+            return self.poll_replication(record).await;
+        };
         let generation = source.group.generation;
         let needs_copy = self.state.generation == 0 || self.state.may_have_diverged;
         if needs_copy && !self.seed(programs, record, (&source, &primary)).await? {
             return Ok(());
         }
         self.stop_if_resized(record).await;
+        self.stop_if_replay_is_stuck(record).await;
         let configured = Limits::of(&record.settings).highest(Limits::of(&source.settings));
         if self.server.is_some() && self.minimum_limits(programs).await.highest(configured) != self.started_limits {
             self.stop().await;
@@ -81,7 +90,7 @@ impl Database {
             self.save_state(State { generation, ..self.state.clone() })?;
             self.previous_timeline = self.received.0;
         }
-        if let Err(error) = self.poll_replication().await {
+        if let Err(error) = self.poll_replication(record).await {
             return self.repair(record, &source, error).await;
         }
         if let Some(idle_since) =
@@ -119,6 +128,24 @@ impl Database {
             tracing::info!(database = self.id, "read replica started streaming from its source");
         }
         Ok(())
+    }
+
+    /// Kills a server that is no longer the standby, if its replay stands still or has prevented its promotion. Only
+    /// after a restart does it request the WAL again that it couldn't read.
+    async fn stop_if_replay_is_stuck(&mut self, record: &DatabaseRecord) {
+        let was_promoting = self.config.as_ref().is_some_and(|config| config.primary == Some(Primary::none()));
+        let is_stuck = was_promoting || self.replay.state == ReplayState::StandsStill;
+        if is_stuck && self.server.is_some() && record.group.standby.as_ref() != Some(&self.host.region.me) {
+            tracing::warn!(database = self.id, "a standby's replay stands still, restarting its server");
+            self.kill().await;
+        }
+    }
+
+    /// Keeps this node's own delays from counting as a replica's idle time, after which it would be copied again.
+    pub(super) fn discount_delay(&mut self, step: Duration) {
+        for since in self.idle_since.iter_mut().chain(self.stall.as_mut().map(|(_, since)| since)) {
+            *since = (*since + step.saturating_sub(STEP_MAX)).min(Instant::now());
+        }
     }
 
     /// The highest limits that its primaries have had. A running primary may have higher ones than its record, which
@@ -173,7 +200,7 @@ impl Database {
                     // Commits must not wait for a stalled replica.
                     self.report(|report| (report.is_running, report.timeline) = (false, None));
                 }
-                let is_stalled = since.elapsed() > STALL_TIMEOUT;
+                let is_stalled = since.elapsed() > STALL_TIMEOUT && !server.is_replaying();
                 let is_recovering = matches!(error, SqlError::Recovering(_));
                 if is_stalled && !is_recovering {
                     self.kill().await;
@@ -212,13 +239,13 @@ impl Database {
     }
 
     /// Queries the replica's progress, and updates its report.
-    async fn poll_replication(&mut self) -> Result<(), SqlError> {
+    async fn poll_replication(&mut self, record: &DatabaseRecord) -> Result<(), SqlError> {
         if self.server.is_none() {
             return Ok(());
         }
         let query =
             "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn(), latest_end_lsn,
-                     CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END
+                     CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END, pg_last_wal_receive_lsn()
                      FROM (SELECT) AS server LEFT JOIN pg_stat_wal_receiver ON true";
         let rows = self.query(query, QUERY_TIMEOUT).await?;
         self.stall = None;
@@ -245,16 +272,34 @@ impl Database {
                 self.wal_hold = None;
             }
         }
-        if timeline.is_some() {
+        if let Some(streamed) = timeline {
+            if self.received != (timeline, flushed) && self.host.region.formats.active() >= INTEGRITY {
+                // This fails on a full disk, which is reported separately.
+                let _ = received_wal::store_position(&self.folder, streamed, flushed);
+            }
             self.received = (timeline, flushed.max(self.received.1));
         }
-        // No commit may wait for a replica whose disk is full, or which its source keeps refusing.
+        // A read replica's replay may wait for queries, or be delayed on purpose.
+        if let Some(replayed) = replayed.filter(|_| record.source.is_none()) {
+            let received = rows.first().and_then(|row| position(row[7].as_ref()?)).unwrap_or_default();
+            self.observe_replay(replayed, received, record.failover_requested)?;
+        } else {
+            self.replay.state = ReplayState::Current;
+        }
+        let problem = match self.replay.state {
+            _ if self.full_since.is_some() => Some("the disk is full"),
+            ReplayState::StandsStill => Some("its replay stands still"),
+            ReplayState::Behind => Some(REPLAY_BEHIND),
+            ReplayState::Current => None,
+        };
+        // No commit may wait for a replica whose disk is full, which its source keeps refusing, or which is stuck.
         let is_refused = !is_steady && is_wal_removed(&self.run_log.tail());
-        let timeline = timeline.filter(|_| self.full_since.is_none() && !is_refused);
+        let is_stuck = self.replay.state == ReplayState::StandsStill;
+        let timeline = timeline.filter(|_| self.full_since.is_none() && !is_refused && !is_stuck);
         self.report(|report| {
             (report.role, report.generation, report.is_running) = (Role::Replica, generation, true);
             (report.timeline, report.flushed) = (timeline, flushed);
-            report.problem = self.full_since.map(|_| "the disk is full".to_owned());
+            report.problem = problem.map(str::to_owned);
         });
         Ok(())
     }

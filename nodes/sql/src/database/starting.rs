@@ -1,5 +1,6 @@
 //! Configures a database's server, starts it, and reports why it doesn't start.
 
+use super::replay::Replay;
 use super::{Database, POLL_INTERVAL, QUERY_TIMEOUT};
 use crate::config::{ServerConfig, configure};
 use crate::credentials;
@@ -7,10 +8,9 @@ use crate::diagnosis::{RunLog, fatal_error, is_parameter_error, is_wal_removed};
 use crate::error::SqlError;
 use crate::limits::Limits;
 use crate::server::{Server, clean_up_stale_server};
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, Timeout};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::time::Instant;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -39,14 +39,16 @@ impl Database {
         self.apply_size(pid).await?;
         (self.exited_at, self.session, self.idle_since, self.stall) = (None, None, None, None);
         self.has_checked_privileges = false;
-        let deadline = Instant::now() + START_TIMEOUT;
+        self.replay = Replay::default();
+        // A server that is still replaying after this isn't killed: the later steps watch its progress.
+        let mut timeout = Timeout::for_response(START_TIMEOUT, Some(pid));
         while self.query("SELECT 1", QUERY_TIMEOUT).await.is_err() {
             self.detect_exit().await;
             if self.server.is_none() {
                 return Err(self.start_error(&config));
             }
             // A new copy accepts queries once it has replayed the WAL that was written during the copy.
-            if Instant::now() > deadline || config.primary.is_some() && is_wal_removed(&self.run_log.tail()) {
+            if timeout.has_expired() || config.primary.is_some() && is_wal_removed(&self.run_log.tail()) {
                 return Err(SqlError::Timeout("the server to accept queries"));
             }
             tokio::time::sleep(POLL_INTERVAL / 10).await;

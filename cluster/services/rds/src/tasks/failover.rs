@@ -208,13 +208,15 @@ fn next_group(
     let (group, now) = (&record.group, Instant::now());
     let standby = group.standby.as_ref().filter(|_| !record.is_halted())?;
     let primary = reports.server_state(now, &group.primary, record)?;
+    // The primary keeps serving until the standby has shown that it can replay its WAL.
+    let is_behind = reports.server(standby, &record.id).is_some_and(Server::is_replay_behind);
     let standby = reports.server_state(now, standby, record)?;
     let is_starting = record.restarted != record.restarts;
     // After a failover the standby would be rebooted with the same parameters.
     let rejected = reports.server(&group.primary, &record.id).and_then(Server::rejected_parameters);
     let decision = match is_starting && rejected.is_some() {
         true => Decision::NoChange,
-        false => decide(group, primary, standby, record.failover_requested),
+        false => decide(group, primary, standby, record.failover_requested && !is_behind),
     };
     match history.decisions.confirm(decision, if is_starting { STARTING_POLLS_MIN } else { 1 }) {
         Decision::NoChange => None,
