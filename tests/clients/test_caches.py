@@ -202,6 +202,13 @@ def test_tokens_need_tls_and_can_be_changed(session, elasticache):
     elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
+def has_restarted(cache, run_id):
+    try:
+        return cache.info("server")["run_id"] != run_id
+    except redis.RedisError:
+        return False
+
+
 def test_parameters_reach_the_servers(elasticache):
     parameters = name("p")
     elasticache.create_cache_parameter_group(
@@ -227,6 +234,20 @@ def test_parameters_reach_the_servers(elasticache):
     three_quarters = cache.info("memory")["maxmemory"]
     change("reserved-memory-percent", "50")
     wait_for("half of its memory", lambda: cache.info("memory")["maxmemory"] == three_quarters // 3 * 2)
+    assert change("reserved-memory", str(three_quarters // 3)) == "OK"
+    wait_for("bytes replace the percentage", lambda: abs(cache.info("memory")["maxmemory"] - three_quarters) < 100)
+    assert change("repl-backlog-size", "2097152") == change("min-replicas-to-write", "1") == "OK"
+    for _ in range(2):
+        wait_for("it counts replicas", lambda: "min_slaves_good_slaves" in cache.info("replication"))
+        assert cache.info("replication")["repl_backlog_size"] == 2_097_152
+        with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+            cache.set("a", "1")
+        # The second round checks the configuration file.
+        run_id = cache.info("server")["run_id"]
+        wait_for("a cluster", lambda: shown()["CacheClusterStatus"] == "available")
+        elasticache.reboot_cache_cluster(CacheClusterId=cluster, CacheNodeIdsToReboot=["0001"])
+        wait_for("the reboot", lambda run_id=run_id: has_restarted(cache, run_id))
+    wait_for("a cluster", lambda: shown()["CacheClusterStatus"] == "available")
     in_use = outcome(elasticache.delete_cache_parameter_group, CacheParameterGroupName=parameters)
     assert in_use == "InvalidCacheParameterGroupState"
     elasticache.delete_cache_cluster(CacheClusterId=cluster)

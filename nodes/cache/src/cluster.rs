@@ -28,7 +28,6 @@ tls-cluster yes
 cluster-preferred-endpoint-type hostname
 cluster-replica-no-failover yes
 cluster-allow-replica-migration no
-cluster-require-full-coverage no
 ";
 
 /// The configuration that cluster mode adds to that of every server.

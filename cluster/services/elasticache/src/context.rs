@@ -116,7 +116,11 @@ impl Context {
 
     /// Fails while nodes of an earlier build would drop what a feature stores.
     pub fn require_upgrade(&self, feature: &str) -> Result<(), AwsError> {
-        match self.can_store_new_fields() {
+        self.require_format(RECOVERY, feature)
+    }
+
+    pub fn require_format(&self, format: u32, feature: &str) -> Result<(), AwsError> {
+        match self.formats.active() >= format {
             true => Ok(()),
             false => {
                 Err(invalid_combination(format!("{feature} can't be used until all nodes of the Region are upgraded.")))

@@ -4,7 +4,7 @@ use crate::aliases::VALKEY;
 use crate::conditions;
 use crate::describe::CLUSTER_MODE_SUFFIX;
 use crate::node_types::memory_bytes;
-use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED_MEMORY, databases};
+use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED_BYTES, RESERVED_MEMORY, databases};
 use crate::prelude::*;
 use crate::validation::validate_name;
 use breakwater_cache_contract::servers;
@@ -121,7 +121,12 @@ pub async fn settings(
         )));
     }
     let reserved: u64 = parameters::value_of(config.engine, &group.values, RESERVED_MEMORY).parse().unwrap_or(0);
-    let memory_bytes = memory_bytes(&config.node_type)? / 100 * (100 - reserved);
+    let total = memory_bytes(&config.node_type)?;
+    let memory_bytes = match parameters::value_of(config.engine, &group.values, RESERVED_BYTES).parse().unwrap_or(0) {
+        0 => total / 100 * (100 - reserved),
+        // As with a percentage, a tenth remains. To Redis, zero would mean no limit.
+        bytes => total.saturating_sub(bytes).max(total / 10),
+    };
     Ok((parameters::server_settings(config.engine, &group.values), memory_bytes))
 }
 
@@ -271,9 +276,7 @@ impl ResourceOperation for ModifyCacheParameterGroup {
                         parameter.allowed()
                     )));
                 }
-                if parameter.needs_upgrade() {
-                    ctx.require_upgrade(&format!("The parameter {}", parameter.name))?;
-                }
+                ctx.require_format(parameter.format_min(), &format!("The parameter {}", parameter.name))?;
                 values.insert(parameter.name.to_owned(), value.to_owned());
             }
             Ok(())

@@ -1,6 +1,7 @@
 //! The engine parameters that a parameter group can set.
 
 use breakwater_cache_contract::servers::{ACTIVE_DEFRAG, DATABASES, Engine};
+use breakwater_types::formats::{INTEGRITY, OLDEST, RECOVERY};
 use std::collections::BTreeMap;
 
 pub struct Parameter {
@@ -25,11 +26,31 @@ const fn parameter(name: &'static str, kind: ValueType, default: &'static str, d
 }
 
 const COUNT: ValueType = ValueType::Integer(0, i64::MAX);
+const INT: ValueType = ValueType::Integer(0, i32::MAX as i64);
 const FLAG: ValueType = ValueType::OneOf(&["yes", "no"]);
 const BIT: ValueType = ValueType::OneOf(&["0", "1"]);
 
 /// The share of a node's memory that isn't used for keys and values. It isn't passed to the server.
 pub const RESERVED_MEMORY: &str = "reserved-memory-percent";
+/// Replaces [`RESERVED_MEMORY`] unless it is zero.
+pub const RESERVED_BYTES: &str = "reserved-memory";
+
+/// The parameters that control nodes from before format 9 would leave out of a server's settings.
+const SINCE_INTEGRITY: [&str; 13] = [
+    "acl-pubsub-default",
+    "active-expire-effort",
+    "cluster-allow-pubsubshard-when-down",
+    "cluster-allow-reads-when-down",
+    "cluster-require-full-coverage",
+    "min-replicas-max-lag",
+    "min-replicas-to-write",
+    "proto-max-bulk-len",
+    "repl-backlog-size",
+    "repl-backlog-ttl",
+    RESERVED_BYTES,
+    "stream-node-max-entries",
+    "tracking-table-max-keys",
+];
 
 /// Selects cluster mode when a cache is created. It isn't passed to the server as a setting.
 pub const CLUSTER_ENABLED: &str = "cluster-enabled";
@@ -45,7 +66,13 @@ const NORMAL_OUTPUT_BYTES_MIN: u64 = 1 << 20;
 const PERCENT: ValueType = ValueType::Integer(1, 99);
 const SECONDS_MAX: i64 = i32::MAX as i64;
 
-const REDIS: [Parameter; 45] = [
+const REDIS: [Parameter; 58] = [
+    parameter(
+        "acl-pubsub-default",
+        ValueType::OneOf(&["resetchannels", "allchannels"]),
+        "resetchannels",
+        "The channels of a user whose access string names none",
+    ),
     parameter("acllog-max-len", COUNT, "128", "Maximum entries in the ACL log"),
     parameter("active-defrag-cycle-max", PERCENT, "75", "Maximum percent of CPU time for defragmentation"),
     parameter("active-defrag-cycle-min", PERCENT, "25", "Minimum percent of CPU time for defragmentation"),
@@ -73,6 +100,7 @@ const REDIS: [Parameter; 45] = [
         "100",
         "Percent of fragmentation at which the effort is highest",
     ),
+    parameter("active-expire-effort", ValueType::Integer(1, 10), "1", "Effort spent on removing expired keys"),
     parameter(ACTIVE_DEFRAG, FLAG, "no", "Defragment memory in the background, if the installed Redis can"),
     parameter("activerehashing", FLAG, "yes", "Rehash tables incrementally in the background"),
     parameter(
@@ -136,7 +164,10 @@ const REDIS: [Parameter; 45] = [
         "1073741824",
         "Maximum bytes in a client's query buffer",
     ),
+    parameter("cluster-allow-pubsubshard-when-down", FLAG, "yes", "Serve shard channels while the cluster is down"),
+    parameter("cluster-allow-reads-when-down", FLAG, "no", "Serve reads while the cluster is down"),
     parameter(CLUSTER_ENABLED, FLAG, "no", "Whether replication groups have cluster mode"),
+    parameter("cluster-require-full-coverage", FLAG, "no", "Refuse all commands while any shard is down"),
     parameter(DATABASES, ValueType::Integer(1, 10_000), "16", "Number of databases without cluster mode"),
     parameter("hash-max-listpack-entries", COUNT, "512", "Maximum entries in a hash with the compact encoding"),
     parameter("hash-max-listpack-value", COUNT, "64", "Maximum bytes per value in a hash with the compact encoding"),
@@ -166,12 +197,28 @@ const REDIS: [Parameter; 45] = [
         "Eviction policy when memory is full",
     ),
     parameter("maxmemory-samples", ValueType::Integer(1, 64), "3", "Keys sampled for each eviction"),
+    parameter("min-replicas-max-lag", INT, "10", "Seconds since its last response for which a replica counts"),
+    parameter("min-replicas-to-write", INT, "0", "Replicas without which the primary refuses writes"),
     parameter(
         "notify-keyspace-events",
         ValueType::Letters("KEg$lshzxetdmnA"),
         "",
         "Classes of keyspace notifications to publish",
     ),
+    parameter(
+        "proto-max-bulk-len",
+        ValueType::Integer(1 << 20, 512 << 20),
+        "536870912",
+        "Maximum bytes in an argument",
+    ),
+    parameter(
+        "repl-backlog-size",
+        ValueType::Integer(16 << 10, i64::MAX),
+        "16777216",
+        "Bytes of recent writes from which a replica can catch up without a new copy",
+    ),
+    parameter("repl-backlog-ttl", INT, "3600", "Seconds without replicas after which the backlog is freed, or 0"),
+    parameter(RESERVED_BYTES, COUNT, "0", "Bytes of the node's memory that aren't for keys and values, or 0"),
     parameter(
         RESERVED_MEMORY,
         ValueType::Integer(0, 90),
@@ -187,8 +234,15 @@ const REDIS: [Parameter; 45] = [
     ),
     parameter("slowlog-max-len", COUNT, "128", "Maximum entries in the slow log"),
     parameter("stream-node-max-bytes", COUNT, "4096", "Maximum bytes in a stream's node"),
+    parameter("stream-node-max-entries", COUNT, "100", "Maximum entries in a stream's node"),
     parameter("tcp-keepalive", COUNT, "300", "Seconds between TCP keepalive probes"),
     parameter("timeout", COUNT, "0", "Seconds until an idle connection is closed, or 0"),
+    parameter(
+        "tracking-table-max-keys",
+        ValueType::Integer(1, 100_000_000),
+        "1000000",
+        "Maximum keys that are tracked for clients' caches",
+    ),
     parameter("zset-max-listpack-entries", COUNT, "128", "Maximum entries in a sorted set with the compact encoding"),
     parameter(
         "zset-max-listpack-value",
@@ -250,8 +304,9 @@ fn output_limits(values: &BTreeMap<String, String>) -> String {
 
 /// Translates a group's values into the settings of a server.
 pub fn server_settings(engine: Engine, values: &BTreeMap<String, String>) -> Vec<(String, String)> {
-    let is_passed =
-        |name: &&str| ![RESERVED_MEMORY, CLUSTER_ENABLED, DATABASES].contains(name) && !name.starts_with(OUTPUT_LIMIT);
+    let is_passed = |name: &&str| {
+        ![RESERVED_MEMORY, RESERVED_BYTES, CLUSTER_ENABLED, DATABASES].contains(name) && !name.starts_with(OUTPUT_LIMIT)
+    };
     let names = all(engine).iter().map(|parameter| parameter.name).filter(is_passed);
     let mut settings: Vec<_> = names.map(|name| (name.to_owned(), value_of(engine, values, name).to_owned())).collect();
     if engine == Engine::Redis {
@@ -265,9 +320,14 @@ pub fn server_settings(engine: Engine, values: &BTreeMap<String, String>) -> Vec
 }
 
 impl Parameter {
-    /// Whether control nodes from before format 8 would leave it out of a server's settings.
-    pub fn needs_upgrade(&self) -> bool {
-        [DATABASES, ACTIVE_DEFRAG, "active-defrag-", OUTPUT_LIMIT].iter().any(|prefix| self.name.starts_with(prefix))
+    /// Control nodes of an earlier format would leave it out of a server's settings.
+    pub fn format_min(&self) -> u32 {
+        let since_recovery = [DATABASES, ACTIVE_DEFRAG, "active-defrag-", OUTPUT_LIMIT];
+        match self.name {
+            name if SINCE_INTEGRITY.contains(&name) => INTEGRITY,
+            name if since_recovery.iter().any(|prefix| name.starts_with(prefix)) => RECOVERY,
+            _ => OLDEST,
+        }
     }
 
     pub fn accepts(&self, value: &str) -> bool {

@@ -94,7 +94,9 @@ impl Member {
         if *memory != desired.1 {
             session.set("maxmemory", &desired.1.to_string()).await?;
         }
-        if *users != desired.2 {
+        // Redis applies this default when a user is defined.
+        let changes_channels = desired.0.iter().any(|one| one.0 == "acl-pubsub-default" && !settings.contains(one));
+        if *users != desired.2 || changes_channels {
             session.set_users(&desired.2).await?;
         }
         (self.applied, self.rejected) = (Some(desired), rejected);
