@@ -132,8 +132,8 @@ def test_members_in_a_dead_zone_are_reported_until_it_is_back(region, elasticach
         wait_event(elasticache, f"{manual}-002", "isn't replicating", SourceIdentifier=manual)
         elasticache.modify_replication_group(ReplicationGroupId=manual, PrimaryClusterId=f"{manual}-002", ApplyImmediately=True)
         wait_event(elasticache, f"to replica node {manual}-002 completed", SourceIdentifier=manual)
-        down = ("az-c", "unavailable")
-        expected = {"nodes": [down] * 5, "members": ["az-c"] * 4, "groups": {"modifying"}, "dax": [down]}
+        down = ("us-east-1c", "unavailable")
+        expected = {"nodes": [down] * 5, "members": ["us-east-1c"] * 4, "groups": {"modifying"}, "dax": [down]}
         wait_for("the members in the zone are down", lambda: statuses() == expected)
         for cache in (group, memcached, accelerator):
             wait_for("status lists the cache", lambda cache=cache: any(cache in problem for problem in region.problems()))

@@ -115,9 +115,10 @@ def test_deleting_a_replica_takes_its_final_snapshot(elasticache, group):
     delete_snapshot(elasticache, snapshot)
 
 
-def test_responses_name_zones_as_the_creating_request_did(session, elasticache, create_cluster):
-    for zone in f"{session.region_name}b", "az-b":
-        cluster = create_cluster(Engine="memcached", PreferredAvailabilityZone=zone)
+def test_responses_name_zones_as_on_aws(session, elasticache, create_cluster):
+    zone = f"{session.region_name}b"
+    for requested in zone, "az-b":
+        cluster = create_cluster(Engine="memcached", PreferredAvailabilityZone=requested)
         grown = elasticache.modify_cache_cluster(
             CacheClusterId=cluster["CacheClusterId"], NumCacheNodes=2, NewAvailabilityZones=["az-b"])["CacheCluster"]
         assert [node["CustomerAvailabilityZone"] for node in grown["CacheNodes"]] == [zone, zone]
@@ -142,7 +143,7 @@ def test_the_node_of_a_standalone_redis_cluster_has_the_requested_port(elasticac
 
 def test_dax_adds_and_removes_nodes_in_the_named_zones(session, dax, create_dax):
     a, b, c = (session.region_name + letter for letter in "abc")
-    cluster = {"ClusterName": create_dax(ReplicationFactor=2, AvailabilityZones=[c, a])["ClusterName"]}
+    cluster = {"ClusterName": create_dax(ReplicationFactor=2, AvailabilityZones=["az-c", "az-a"])["ClusterName"]}
     for call, count, zone, expected in ((dax.increase_replication_factor, 3, b, [c, a, b]),
                                         (dax.decrease_replication_factor, 2, c, [a, b])):
         # The second call is a harmless repeat.

@@ -84,7 +84,7 @@ def test_every_kind_of_node_recovers_from_a_full_disk_and_then_another_zone_can_
     instance = databases.create(rds, MultiAZ=True)
     group = caches.make(region.client("elasticache"), NumCacheClusters=3, AutomaticFailoverEnabled=True)
     create_dax(region)
-    assert "az-a" in databases.has_standby(rds, instance)
+    assert "us-east-1a" in databases.has_standby(rds, instance)
     sql(region, instance, "CREATE TABLE notes (n int PRIMARY KEY, note text)")
     region.wait_whole()
 
@@ -126,7 +126,7 @@ def test_every_kind_of_node_recovers_from_a_full_disk_and_then_another_zone_can_
     assert [region.raft_id(host) for host in hosts[:2]] == members
 
     # Without the zone that has served the database meanwhile, every quorum needs the hosts that were full.
-    lost = next(zone for zone in databases.has_standby(rds, instance) if zone != "az-a")
+    lost = next(zone for zone in databases.has_standby(rds, instance) if zone != "us-east-1a")
     region.chaos("kill", lost)
     write_everywhere()
     retried(lambda: region.client("iam").create_user(UserName="later"))

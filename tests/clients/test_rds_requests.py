@@ -195,15 +195,42 @@ def test_filters_select_parameters_and_engine_versions(rds, group):
     assert options["OrderableDBInstanceOptions"] == []
 
 
-def test_a_zone_can_be_named_as_on_aws(rds, instance):
+def test_zones_are_named_as_on_aws(rds, instance, group):
     replica, zone = name("replica"), f"{rds.meta.region_name}b"
-    rds.create_db_instance_read_replica(DBInstanceIdentifier=replica, SourceDBInstanceIdentifier=instance, AvailabilityZone=zone)
+    rds.create_db_instance_read_replica(DBInstanceIdentifier=replica, SourceDBInstanceIdentifier=instance, AvailabilityZone="az-b")
     try:
         assert describe(rds, available(rds, replica))["AvailabilityZone"] == zone
-        assert describe(rds, instance)["AvailabilityZone"].startswith("az-")
+        names = {rds.meta.region_name + letter for letter in "abc"}
+        assert describe(rds, instance)["AvailabilityZone"] in names
+        [option, *_] = rds.describe_orderable_db_instance_options(Engine="postgres")["OrderableDBInstanceOptions"]
+        assert {offered["Name"] for offered in option["AvailabilityZones"]} == names
+        subnets = rds.describe_db_subnet_groups(DBSubnetGroupName=group)["DBSubnetGroups"][0]["Subnets"]
+        assert {subnet["SubnetAvailabilityZone"]["Name"] for subnet in subnets} < names
     finally:
         # A replica has no automated backups, so there is nothing to retain.
         delete(rds, replica, SkipFinalSnapshot=True, DeleteAutomatedBackups=False)
+
+
+def test_five_gib_of_gp2_and_an_earlier_minor_version_are_accepted(rds):
+    [installed] = rds.describe_db_engine_versions(DefaultOnly=True)["DBEngineVersions"]
+    major, small = installed["MajorEngineVersion"], name("db")
+    request = new_instance(DBInstanceIdentifier=small, AllocatedStorage=5, EngineVersion=f"{major}.1", BackupRetentionPeriod=0)
+    for wrong in {"StorageType": "gp3"}, {"AllocatedStorage": 4}, {"EngineVersion": f"{major}.99"}:
+        assert outcome(rds.create_db_instance, **{**request, **wrong}) == "InvalidParameterCombination"
+    [offered] = rds.describe_db_engine_versions(EngineVersion=f"{major}.1")["DBEngineVersions"]
+    rds.create_db_instance(**request)
+    try:
+        description = describe(rds, available(rds, small))
+        assert description["AllocatedStorage"] == 5
+        assert description["EngineVersion"] == offered["EngineVersion"] == f"{major}.1"
+        events = rds.describe_events(SourceType="db-instance", SourceIdentifier=small)["Events"]
+        assert any(f"served by the installed PostgreSQL {installed['EngineVersion']}" in one["Message"] for one in events)
+        upgraded = rds.modify_db_instance(DBInstanceIdentifier=small, EngineVersion=f"{major}.2", ApplyImmediately=True)
+        assert upgraded["DBInstance"]["EngineVersion"] == f"{major}.2"
+        for wrong in {"EngineVersion": f"{major}.1"}, {"StorageType": "gp3"}:
+            assert outcome(rds.modify_db_instance, DBInstanceIdentifier=small, **wrong) == "InvalidParameterCombination"
+    finally:
+        delete(rds, small)
 
 
 def test_a_deletion_that_should_retain_automated_backups_is_refused(rds, instance):

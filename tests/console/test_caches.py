@@ -38,7 +38,7 @@ def test_a_cache_shows_its_hit_rate_and_fails_over(at, session, person, account,
     cache.set("here", "1")
     at.sign_in(account, person, page="caches")
     at.follow(group()["ReplicationGroupId"])
-    assert at.text("#state") == "available" and "az-" in at.text("#members")
+    assert at.text("#state") == "available" and "us-east-1" in at.text("#members")
     shown = f"cache?name={group()['ReplicationGroupId']}"
     fail_over(at, shown, "Fail over to a replica")
     wait_for("the failover's end", lambda: (at.open(shown), "Failover from primary node" in at.text("main"))[1])

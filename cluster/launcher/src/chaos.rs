@@ -159,13 +159,13 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
         .iter()
         .filter(|h| {
             h.name.as_str() == target
-                || h.zone.as_ref().is_some_and(|z| z.as_str() == target)
+                || h.zone.as_ref().is_some_and(|z| z.as_str() == region.settings.own_zone_name(target))
                 || h.kind.binary() == target
         })
         .collect();
     if found.is_empty() {
         bail!(
-            "no target {target:?}: a zone (az-a), a host (dynamo-node-a1), a kind (control-node), meta-leader, \
+            "no target {target:?}: a zone (az-a or us-east-1a), a host (dynamo-node-a1), a kind (control-node), meta-leader, \
              dynamodb-leader:TABLE, sql-primary:INSTANCE, sql-standby:INSTANCE, cache-primary:ID, cache-standby:ID, \
              dax:CLUSTER or instance:ID"
         );

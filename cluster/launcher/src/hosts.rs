@@ -77,6 +77,14 @@ fn loopback() -> Ipv4Addr {
 }
 
 impl Settings {
+    /// Translates AWS's name of a zone, as `us-east-1b`, into `az-b`. Any other name stays as it is.
+    pub fn own_zone_name(&self, name: &str) -> String {
+        match name.strip_prefix(self.region.as_str()) {
+            Some(letter) if letter.len() == 1 => format!("az-{letter}"),
+            _ => name.to_owned(),
+        }
+    }
+
     pub fn new(name: &str) -> Self {
         // FNV-1a over the name: another region, another network.
         let hash = name.bytes().fold(0x811c_9dc5_u32, |h, b| (h ^ u32::from(b)).wrapping_mul(0x0100_0193));

@@ -275,6 +275,13 @@ impl Session {
     async fn endpoints(&self) -> Vec<u8> {
         let cluster = self.node.cluster.borrow().clone();
         self.node.host.probe(cluster.nodes.iter().filter(|host| **host != self.node.host.me).cloned()).await;
+        // The key is `aws/ACCOUNT/REGION/…`. AWS's name of `az-a` is the Region's with an `a`.
+        let owner = String::from_utf8_lossy(&cluster.owner);
+        let region = owner.split('/').nth(2).unwrap_or_default();
+        let aws_name = |zone: &str| match zone.strip_prefix("az-") {
+            Some(letter) if letter.len() == 1 => format!("{region}{letter}"),
+            _ => zone.to_owned(),
+        };
         let endpoint = |(n, host): (usize, &breakwater_types::NodeName)| {
             if self.node.host.is_unreachable(host) {
                 return None;
@@ -287,7 +294,7 @@ impl Session {
                 address: record.rpc.ip(),
                 port: cluster.port(),
                 role: Role::Leader,
-                availability_zone: record.zone.map(|zone| zone.to_string()).unwrap_or_default(),
+                availability_zone: record.zone.map(|zone| aws_name(zone.as_str())).unwrap_or_default(),
                 leader_session_id: 1,
             })
         };

@@ -87,7 +87,7 @@ pub(crate) fn publish(region: &Region) -> Result<()> {
 
 /// Adds a data node to a zone, such as `az-b`, and returns its name once it serves requests.
 pub fn add(region: &Region, zone: &str, report: &mut dyn FnMut(&str)) -> Result<String> {
-    let letter = ZONES.into_iter().find(|letter| format!("az-{letter}") == zone);
+    let letter = ZONES.into_iter().find(|letter| format!("az-{letter}") == region.settings.own_zone_name(zone));
     let letter = letter.with_context(|| format!("there is no zone {zone:?}: the zones are az-a, az-b and az-c"))?;
     let _lock = upgrade::lock(region)?;
     // Nothing changes unless the control nodes are able to use the new node.

@@ -92,10 +92,7 @@ impl Context {
         let statuses: Vec<&str> = cluster.nodes.iter().map(status).collect();
         let best =
             ["available", "creating"].into_iter().find(|status| statuses.contains(status)).unwrap_or("unavailable");
-        let zone_name = |zone| match config.uses_aws_zone_names {
-            true => zones::aws_name(&scope.region, &zone),
-            false => zone.to_string(),
-        };
+        let zone_name = |zone| zones::aws_name(&scope.region, &zone);
         let nodes: Vec<Value> = cluster
             .nodes
             .iter()

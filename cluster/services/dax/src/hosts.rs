@@ -64,7 +64,7 @@ impl Hosts {
     /// Returns the zones that have a host, in order.
     pub fn zones(&self) -> Vec<String> {
         let zones: BTreeSet<String> =
-            self.dax_nodes().into_iter().filter_map(|node| Some(node.zone?.to_string())).collect();
+            self.dax_nodes().into_iter().filter_map(|node| Some(zones::aws_name(&self.region, &node.zone?))).collect();
         zones.into_iter().collect()
     }
 

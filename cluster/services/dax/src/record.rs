@@ -21,7 +21,7 @@ pub struct ClusterConfig {
     pub subnet_group: String,
     pub is_encrypted: bool,
     pub tags: Tags,
-    /// Responses name zones as the creating request did: `us-east-1a`, not `az-a`.
+    /// It was created with a zone such as `us-east-1a`. Only builds of format 8 read this.
     pub uses_aws_zone_names: bool,
     /// An ARN, or empty. It is only stored and returned, as is the network type.
     pub notification_topic: String,

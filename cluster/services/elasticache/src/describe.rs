@@ -81,10 +81,7 @@ impl ShardView<'_> {
 
     fn zone(&self, member: &Member) -> Option<String> {
         let zone = self.ctx.hosts.zone_of(&member.host)?;
-        match self.config.uses_aws_zone_names {
-            true => Some(zones::aws_name(&self.scope.region, &zone.parse().ok()?)),
-            false => Some(zone),
-        }
+        Some(zones::aws_name(&self.scope.region, &zone.parse().ok()?))
     }
 
     fn ip_discovery(&self) -> &'static str {

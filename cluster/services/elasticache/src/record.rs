@@ -45,7 +45,7 @@ pub struct CacheConfig {
     pub shards: Vec<u16>,
     /// The number of slots that the last resharding moves.
     pub moving_slots: u16,
-    /// Responses name zones as the creating request did: `us-east-1a`, not `az-a`.
+    /// It was created with a zone such as `us-east-1a`. Only builds of format 8 read this.
     pub uses_aws_zone_names: bool,
     /// New memcached nodes are placed in the zone of the existing ones.
     pub is_single_az: bool,

@@ -3,6 +3,7 @@
 use crate::prelude::*;
 use crate::validation::validate_name;
 use breakwater_resources::Page;
+use breakwater_resources::zones;
 use breakwater_types::Scope;
 use serde::Serialize;
 
@@ -33,7 +34,7 @@ impl Tagged for SubnetGroupRecord {
 
 impl SubnetGroupRecord {
     fn describe(&self, ctx: &Context, scope: &Scope) -> Value {
-        let zones = Vec::from_iter(ctx.hosts.zones());
+        let zones = Vec::from_iter(ctx.hosts.zones().iter().map(|zone| zones::aws_name(&scope.region, zone)));
         let subnet = |(subnet, zone): (&str, Option<String>)| json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": {"Name": zone}, "SupportedNetworkTypes": ["ipv4"]});
         json!({
             "CacheSubnetGroupName": self.name,

@@ -5,9 +5,10 @@ use crate::api::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_resources::zones;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report};
 use breakwater_transport::{Kind, Transport};
-use breakwater_types::{NodeKind, NodeName, Zone};
+use breakwater_types::{NodeKind, NodeName, Region, Zone};
 use bytes::Bytes;
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -51,12 +52,25 @@ pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
     requested.is_none_or(|requested| requested.is_empty() || version.strip_prefix(requested).is_some_and(is_boundary))
 }
 
-/// Returns the newest installed version that matches.
+/// Returns the version that an installed one offers for a request: itself, or a requested earlier minor version, which
+/// has the same features and file format.
+pub fn offered_version(installed: &str, requested: Option<&str>) -> Option<String> {
+    if matches_version(installed, requested) {
+        return Some(installed.to_owned());
+    }
+    let requested = requested?;
+    let [major, minor] = version_numbers(requested)[..] else { return None };
+    let [installed_major, installed_minor] = version_numbers(installed)[..] else { return None };
+    let is_earlier = major == installed_major && (1..installed_minor).contains(&minor);
+    (is_earlier && requested == format!("{major}.{minor}")).then(|| requested.to_owned())
+}
+
+/// Returns the newest installed version that serves the request.
 fn newest(hosts: &[Host], requested: Option<&str>) -> Option<String> {
     let installed = hosts.iter().flat_map(|host| &host.versions);
     installed
-        .filter(|version| matches_version(version, requested))
-        .max_by_key(|version| version_numbers(version))
+        .filter(|version| offered_version(version, requested).is_some())
+        .max_by_key(|version| (matches_version(version, requested), version_numbers(version)))
         .cloned()
 }
 
@@ -112,9 +126,9 @@ impl Hosts {
         join_all(self.sql_nodes().into_iter().map(|node| self.poll(node))).await.into_iter().flatten().collect()
     }
 
-    /// Returns the zones that have a sql-node.
-    pub fn zones(&self) -> BTreeSet<Zone> {
-        self.sql_nodes().into_iter().filter_map(|node| node.zone).collect()
+    /// Returns AWS's names of the zones that have a sql-node.
+    pub fn zone_names(&self, region: &Region) -> BTreeSet<String> {
+        self.sql_nodes().into_iter().filter_map(|node| Some(zones::aws_name(region, &node.zone?))).collect()
     }
 
     /// Returns the versions of PostgreSQL that reachable hosts have installed.
@@ -204,7 +218,11 @@ mod tests {
         let hosts = [host(&["9.6.24", "15.9"]), host(&["15.18", "15.9"])];
         let found = |requested| newest(&hosts, requested);
         assert_eq!((found(None), found(Some("15.9"))), (Some("15.18".to_owned()), Some("15.9".to_owned())));
-        assert_eq!((found(Some("15")), found(Some("1")), found(Some("15.1"))), (Some("15.18".to_owned()), None, None));
+        assert_eq!((found(Some("15")), found(Some("1")), found(Some("15.19"))), (Some("15.18".to_owned()), None, None));
+        assert_eq!(found(Some("15.1")).as_deref(), Some("15.18"));
+        let offered =
+            ["15.3", "14.3", "15.0", "15.03", "15.3.x"].map(|version| offered_version("15.18", Some(version)));
+        assert_eq!(offered, [Some("15.3".to_owned()), None, None, None, None]);
         assert_eq!(no_capacity(&hosts, Some("17"), 1).code, "InvalidParameterCombination");
         assert_eq!(no_capacity(&[host(&[])], Some("17"), 1).code, "InsufficientDBInstanceCapacity");
     }

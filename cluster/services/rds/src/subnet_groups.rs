@@ -29,7 +29,7 @@ impl Tagged for SubnetGroupRecord {
 
 impl SubnetGroupRecord {
     pub fn describe(&self, ctx: &Context, scope: &Scope) -> Value {
-        let zones = Vec::from_iter(ctx.hosts.zones());
+        let zones = Vec::from_iter(ctx.hosts.zone_names(&scope.region));
         let subnets = ctx.vpcs.with_zones(scope, &self.subnets, &zones).into_iter().map(|(subnet, zone)| {
             json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": {"Name": zone}, "SubnetStatus": "Active"})
         });

@@ -6,7 +6,9 @@ use breakwater_aws::AwsError;
 const NAME_CHARS_MAX: usize = 63;
 const GROUP_CHARS_MAX: usize = 255;
 const PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 8..=128;
-const STORAGE_GB: std::ops::RangeInclusive<u32> = 20..=65_536;
+const STORAGE_GB: std::ops::RangeInclusive<u32> = 5..=65_536;
+/// The minimum for every storage type but gp2 and magnetic storage.
+const PROVISIONED_STORAGE_GB_MIN: u32 = 20;
 const BACKUP_DAYS_MAX: u32 = 35;
 const STORAGE_TYPES: [&str; 5] = ["gp2", "gp3", "io1", "io2", "standard"];
 /// RDS's own roles, and reserved words of SQL.
@@ -113,6 +115,15 @@ pub fn storage(gb: u32) -> Result<(), AwsError> {
     match STORAGE_GB.contains(&gb) {
         true => Ok(()),
         false => Err(invalid_combination(format!("Invalid storage size for engine name postgres: {gb}"))),
+    }
+}
+
+pub fn storage_of_type(gb: u32, storage_type: &str) -> Result<(), AwsError> {
+    match gb >= PROVISIONED_STORAGE_GB_MIN || ["gp2", "standard"].contains(&storage_type) {
+        true => Ok(()),
+        false => Err(invalid_combination(format!(
+            "Invalid storage size for engine name postgres and storage type {storage_type}: {gb}"
+        ))),
     }
 }
 

@@ -19,7 +19,7 @@ def run(story: Story) -> None:
     zone, standby = before["AvailabilityZone"], before["SecondaryAvailabilityZone"]
 
     started = time.monotonic()
-    region.run("chaos", "kill", f"az-{zone[-1]}")
+    region.run("chaos", "kill", zone)
     down = [host["name"] for host in region.hosts() if not host["up"]]
     require(down, f"No host of {zone} is down.")
     note(f"Killed {zone}: {', '.join(down)}.")

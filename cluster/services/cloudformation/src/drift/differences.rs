@@ -142,11 +142,14 @@ impl Comparer<'_> {
         if path.ends_with("KeyId") && is_alias(expected) != is_alias(actual) {
             return None;
         }
+        // A template may name a zone `az-a`, for which services return `us-east-1a`.
+        let is_same_zone = || expected.strip_prefix("az-").is_some_and(|letter| actual.ends_with(letter));
         let is_minor_version = || actual.starts_with(&format!("{}.", expected.trim_end_matches(".x")));
         Some(
             (path != "Value" && (is_arn_of(actual, expected) || is_arn_of(expected, actual)))
                 || (self.kind.service == "ec2" && ec2_spelling(path, expected) == ec2_spelling(path, actual))
                 || (path == "EngineVersion" && is_minor_version())
+                || ((path.contains("AvailabilityZone") || path.contains("AZs")) && is_same_zone())
                 || (CASE_INSENSITIVE_SERVICES.contains(&self.kind.service) && expected.eq_ignore_ascii_case(actual)),
         )
     }

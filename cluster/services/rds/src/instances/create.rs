@@ -5,6 +5,7 @@ use super::modify::secret_key_without_secret;
 use super::new_database;
 use super::options::{CREATE_SECRET, InstanceOptions, set_key};
 use crate::encryption::{NewEncryption, key_name};
+use crate::hosts::offered_version;
 use crate::passwords::verifier;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
@@ -60,9 +61,12 @@ impl NewInstance {
             ctx.formats.active() >= RECOVERY && zone.is_some_and(|zone| zones::is_aws_name(region, zone));
         let zone = zone.map(|zone| zones::own_name(region, zone));
         let copies = if self.options.multi_az == Some(true) { 2 } else { 1 };
-        let (nodes, version) = ctx.hosts.choose(version, copies, zone.as_deref(), &[]).await?;
+        let (nodes, installed) = ctx.hosts.choose(version, copies, zone.as_deref(), &[]).await?;
+        // Hosts choose their programs by the major version alone.
+        let version = offered_version(&installed, version).unwrap_or(installed);
         let primary = nodes.first().cloned().ok_or_else(|| AwsError::internal("no host was chosen"))?;
         self.options.apply(ctx, call, instance, &version).await?;
+        validation::storage_of_type(instance.storage_gb, &instance.storage_type)?;
         instance.is_sized = ctx.formats.active() >= RECOVERY;
         Ok(DatabaseRecord {
             nodes,
@@ -261,11 +265,11 @@ impl ResourceOperation for CreateDBInstance {
             encryption = Some(NewEncryption { key, backup: None });
         }
         instance.secret_key = ctx.secret_key(call, key_name(request.master_user_secret_kms_key_id.as_ref())).await?;
-        let mut secret_ops = Vec::new();
+        let mut ops = Vec::from_iter(ctx.version_event(call, &instance.name, &database.version).await?);
         match &request.new.options.master_user_password {
             Some(password) => database.master.verifier = verifier(password),
-            None => secret_ops = ctx.create_master_secret(call, &instance, &mut database).await?,
+            None => ops.extend(ctx.create_master_secret(call, &instance, &mut database).await?),
         }
-        ctx.create_instance(call, (instance, database), encryption, &secret_ops).await
+        ctx.create_instance(call, (instance, database), encryption, &ops).await
     }
 }

@@ -126,8 +126,7 @@ fn describe(
     let (primary, standby) = (Some(&database.group.primary), database.group.standby.as_ref());
     for (member, node) in [("AvailabilityZone", primary), ("SecondaryAvailabilityZone", standby)] {
         let Some(zone) = node.and_then(|node| ctx.hosts.zone_of(node)) else { continue };
-        let name = if instance.uses_aws_zone_names { zones::aws_name(&scope.region, &zone) } else { zone.to_string() };
-        description[member] = name.into();
+        description[member] = zones::aws_name(&scope.region, &zone).into();
     }
     if status != "creating" {
         let endpoint = ctx.addresses.advertised(database);

@@ -54,7 +54,7 @@ pub struct InstanceRecord {
     pub subnet_group: String,
     /// Members of its description that have no effect, each as JSON. Set from format 8 on.
     pub details: BTreeMap<String, String>,
-    /// It was created with a zone such as `us-east-1a`, so its description names zones that way. Set from format 8 on.
+    /// It was created with a zone such as `us-east-1a`. Only builds of format 8 read this.
     pub uses_aws_zone_names: bool,
     /// Empty for the default group of its VPC. Set from format 8 on.
     pub security_groups: Vec<String>,

@@ -54,7 +54,6 @@ impl ModifyRequest {
         self.new_name.as_deref().filter(|name| canonical_name(name) != canonical_name(&self.name))
     }
 
-    /// The version can't change, but a request may repeat it.
     fn check(&self, ctx: &Context, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
         let options = &self.options;
         if options.multi_az == Some(true) && instance.source.is_some() {
@@ -72,9 +71,8 @@ impl ModifyRequest {
             let message = format!("MultiAZ and the master password of {name} can't be changed: it is {status}.");
             return Err(invalid_state(message));
         }
-        if let Some(version) = self.engine_version.as_deref().filter(|version| !database.version.starts_with(version)) {
-            return Err(invalid_combination(format!("Cannot upgrade postgres from {} to {version}", database.version)));
-        }
+        let storage_gb = options.allocated_storage.or(instance.pending.storage_gb).unwrap_or(instance.storage_gb);
+        validation::storage_of_type(storage_gb, options.storage_type.as_ref().unwrap_or(&instance.storage_type))?;
         match options.allocated_storage.filter(|requested| *requested < instance.storage_gb) {
             Some(requested) => Err(invalid_combination(format!(
                 "Requested storage size ({requested}) cannot be less than the current storage size ({})",
@@ -200,6 +198,7 @@ impl ResourceOperation for ModifyDBInstance {
             }
             ctx.change_port(database, request.port)?;
             let mut ops = request.update_password(ctx, call, instance, database).await?;
+            ops.extend(ctx.change_version(call, &instance.name, database, request.engine_version.as_deref()).await?);
             if let Some(multi_az) = options.multi_az {
                 ctx.set_multi_az(database, multi_az).await?;
             }
