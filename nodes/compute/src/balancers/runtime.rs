@@ -114,7 +114,8 @@ fn parse_statistics(text: &str) -> Option<Statistics> {
     for line in lines.filter(|line| !line.is_empty()) {
         let fields: Vec<_> = line.split(',').collect();
         let field = |name: &str| fields.get(columns.iter().position(|column| *column == name)?).copied();
-        let sum = |names: &[&str]| names.iter().filter_map(|name| field(name)?.parse::<u64>().ok()).sum::<u64>();
+        let number = |name: &&str| field(name)?.parse::<u64>().ok();
+        let sum = |names: &[&str]| names.iter().filter_map(number).fold(0, u64::saturating_add);
         let proxy = field("pxname")?.to_owned();
         match field("svname")? {
             "FRONTEND" if proxy == super::config::FRONTEND => {
