@@ -102,7 +102,7 @@ pub struct ClusterNode {
 }
 
 /// Parses a line such as `ID IP:PORT@BUS,HOST myself,master - 0 0 7 connected 0-5460 [93->-ID]`.
-fn parse_node(line: &str) -> Option<ClusterNode> {
+pub fn parse_node(line: &str) -> Option<ClusterNode> {
     let words: Vec<&str> = line.split(' ').collect();
     let [id, _, flags, primary, _, _, _, _, slots @ ..] = &words[..] else { return None };
     let has = |flag: &str| flags.split(',').any(|other| other == flag);

@@ -25,6 +25,9 @@ mod sealed_dump;
 mod server;
 mod settings;
 
+pub use memcached::fuzz_memcached;
+pub use redis::fuzz_redis;
+
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;

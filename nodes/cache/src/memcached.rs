@@ -205,6 +205,24 @@ async fn relay(
     }
 }
 
+/// A target of `tests/fuzz`. What reaches the server doesn't depend on how the network splits a client's commands.
+pub fn fuzz_memcached(data: &[u8]) {
+    let forwarded = |chunk_bytes: usize| {
+        let mut parser = CommandParser::new();
+        let parts = data.chunks(chunk_bytes).flat_map(|chunk| parser.parse(chunk));
+        let bytes = parts.flat_map(|part| match part {
+            Part::Bytes(bytes) => bytes.into_iter().map(Some).collect(),
+            Part::Discovery => vec![None],
+        });
+        bytes.collect::<Vec<_>>()
+    };
+    let in_one_chunk = forwarded(usize::MAX);
+    // A longer line is inspected only if it arrives at once.
+    if data.len() <= LINE_BYTES_MAX {
+        assert_eq!(forwarded(3), in_one_chunk);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;
 
@@ -202,7 +202,7 @@ fn texts(parts: Vec<Vec<u8>>) -> Texts {
 type Reply = Result<Vec<Vec<u8>>, CacheError>;
 
 /// Reads one reply. After an `io::Error` the connection can't be used any more.
-async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply> {
+async fn read_reply(connection: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Reply> {
     let (mut texts, mut left) = (Vec::new(), 1_u64);
     while left > 0 {
         left -= 1;
@@ -362,6 +362,16 @@ impl Session {
     pub async fn shut_down(&self, saves: bool) -> bool {
         let reply = self.internal_command("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
         !matches!(reply, Err(CacheError::CommandRejected(_)))
+    }
+}
+
+/// A target of `tests/fuzz`, for a server's replies and the lines of `CLUSTER NODES` in them.
+pub fn fuzz_redis(mut data: &[u8]) {
+    let Ok(Ok(parts)) = futures::executor::block_on(read_reply(&mut data)) else { return };
+    let again = futures::executor::block_on(read_reply(&mut &encode(&parts)[..]));
+    assert!(matches!(again, Ok(Ok(again)) if again == parts));
+    for node in texts(parts).concat().lines().filter_map(crate::cluster::parse_node) {
+        assert!(node.slots.iter().all(|(first, last)| first <= last));
     }
 }
 

@@ -134,6 +134,15 @@ pub async fn run(host: Arc<Host>, listener: Listener) {
     }
 }
 
+/// A target of `tests/fuzz`. The response to a bind is one complete message with the request's id.
+pub fn fuzz_ldap(data: &[u8]) {
+    let Some((message, _)) = expect(data, SEQUENCE) else { return };
+    let Some(bind) = bind(message).filter(|bind| bind.id.len() <= 4) else { return };
+    let response = response(bind.id, SUCCESS);
+    let Some((message, [])) = expect(&response, SEQUENCE) else { panic!("the response is malformed") };
+    assert_eq!(expect(message, INTEGER).map(|(id, _)| id), Some(bind.id));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

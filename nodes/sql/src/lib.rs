@@ -38,6 +38,9 @@ mod storage;
 mod usage;
 mod wal;
 
+pub use iam_auth::fuzz_ldap;
+pub use wal::fuzz_wal;
+
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;

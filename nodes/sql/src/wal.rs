@@ -116,6 +116,16 @@ pub fn file_of(piece: &str) -> Option<(&str, u32)> {
     Some((file, number.parse().ok()?))
 }
 
+/// A target of `tests/fuzz`, for a timeline's history and for the names in a WAL folder, one on each line.
+pub fn fuzz_wal(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let files: Vec<String> = text.lines().map(str::to_owned).collect();
+    let _ = (left_at(&text, 1), pending_timeline(&files));
+    for finished in finished_files(&files, u64::MAX / 2) {
+        assert!(files.iter().any(|file| file.eq_ignore_ascii_case(&finished)));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
