@@ -197,7 +197,8 @@ def test_filters_select_parameters_and_engine_versions(rds, group):
 
 def test_zones_are_named_as_on_aws(rds, instance, group):
     replica, zone = name("replica"), f"{rds.meta.region_name}b"
-    rds.create_db_instance_read_replica(DBInstanceIdentifier=replica, SourceDBInstanceIdentifier=instance, AvailabilityZone="az-b")
+    rds.create_db_instance_read_replica(
+        DBInstanceIdentifier=replica, SourceDBInstanceIdentifier=instance, AvailabilityZone="az-b")
     try:
         assert describe(rds, available(rds, replica))["AvailabilityZone"] == zone
         names = {rds.meta.region_name + letter for letter in "abc"}
@@ -214,7 +215,8 @@ def test_zones_are_named_as_on_aws(rds, instance, group):
 def test_five_gib_of_gp2_and_an_earlier_minor_version_are_accepted(rds):
     [installed] = rds.describe_db_engine_versions(DefaultOnly=True)["DBEngineVersions"]
     major, small = installed["MajorEngineVersion"], name("db")
-    request = new_instance(DBInstanceIdentifier=small, AllocatedStorage=5, EngineVersion=f"{major}.1", BackupRetentionPeriod=0)
+    request = new_instance(
+        DBInstanceIdentifier=small, AllocatedStorage=5, EngineVersion=f"{major}.1", BackupRetentionPeriod=0)
     for wrong in {"StorageType": "gp3"}, {"AllocatedStorage": 4}, {"EngineVersion": f"{major}.99"}:
         assert outcome(rds.create_db_instance, **{**request, **wrong}) == "InvalidParameterCombination"
     [offered] = rds.describe_db_engine_versions(EngineVersion=f"{major}.1")["DBEngineVersions"]
@@ -224,7 +226,7 @@ def test_five_gib_of_gp2_and_an_earlier_minor_version_are_accepted(rds):
         assert description["AllocatedStorage"] == 5
         assert description["EngineVersion"] == offered["EngineVersion"] == f"{major}.1"
         events = rds.describe_events(SourceType="db-instance", SourceIdentifier=small)["Events"]
-        assert any(f"served by the installed PostgreSQL {installed['EngineVersion']}" in one["Message"] for one in events)
+        assert f"served by the installed PostgreSQL {installed['EngineVersion']}" in str(events)
         upgraded = rds.modify_db_instance(DBInstanceIdentifier=small, EngineVersion=f"{major}.2", ApplyImmediately=True)
         assert upgraded["DBInstance"]["EngineVersion"] == f"{major}.2"
         for wrong in {"EngineVersion": f"{major}.1"}, {"StorageType": "gp3"}:

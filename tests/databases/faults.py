@@ -263,7 +263,7 @@ def query_server(files: pathlib.Path, sql: str) -> tuple | None:
     # The folder's path is too long for a socket's address.
     folder = os.open(files / "pg_stat_tmp", os.O_RDONLY)
     try:
-        with psycopg.connect(host=f"/proc/self/fd/{folder}", port=SERVER_PORT, user="rdsadmin", dbname="postgres") as server:
+        with psycopg.connect(f"host=/proc/self/fd/{folder} port={SERVER_PORT} user=rdsadmin dbname=postgres") as server:
             return server.execute(sql).fetchone()
     finally:
         os.close(folder)
@@ -273,9 +273,11 @@ def damage_wal(is_requested: bool) -> None:
     """Holds up the standby's replay, zeroes a page of the WAL that it has acknowledged, and causes a failover."""
     wait_for("no failover is pending", lambda: describe()["DBInstanceStatus"] == "available")
     primary, standby = wait_for("a standby", pair)
-    print(f"  the WAL on {standby} is damaged, and {'a failover is requested' if is_requested else 'the primary is killed'}")
+    cause = "a failover is requested" if is_requested else "the primary is killed"
+    print(f"  the WAL on {standby} is damaged, and {cause}", flush=True)
     files = data_directory(standby)
-    startup, = wait_for("it replays", lambda: query_server(files, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
+    find_startup = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
+    (startup,) = wait_for("it replays", lambda: query_server(files, find_startup))
     os.kill(startup, signal.SIGSTOP)
     try:
         grow(1, PATIENCE)

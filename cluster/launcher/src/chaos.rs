@@ -165,9 +165,9 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
         .collect();
     if found.is_empty() {
         bail!(
-            "no target {target:?}: a zone (az-a or us-east-1a), a host (dynamo-node-a1), a kind (control-node), meta-leader, \
-             dynamodb-leader:TABLE, sql-primary:INSTANCE, sql-standby:INSTANCE, cache-primary:ID, cache-standby:ID, \
-             dax:CLUSTER or instance:ID"
+            "no target {target:?}: a zone (az-a or us-east-1a), a host (dynamo-node-a1), a kind (control-node), \
+             meta-leader, dynamodb-leader:TABLE, sql-primary:INSTANCE, sql-standby:INSTANCE, cache-primary:ID, \
+             cache-standby:ID, dax:CLUSTER or instance:ID"
         );
     }
     Ok(found)
