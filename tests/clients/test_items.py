@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import pytest
 from botocore.exceptions import ClientError
-from calls import chaos, error_of, make_table, until
+from calls import chaos, error_of, make_table, outcome, until
 
 ALL_TYPES = {
     "s": {"S": "text"},
@@ -266,3 +266,17 @@ def test_stale_reads_can_be_had_on_purpose(dynamodb):
     dynamodb.put_item(TableName=name, Item={**key, "n": {"N": "9"}})
     assert read() == "9"
     dynamodb.delete_table(TableName=name)
+
+
+def test_legacy_not_contains_fails_on_a_missing_attribute(dynamodb, table):
+    condition = {"tags": {"ComparisonOperator": "NOT_CONTAINS", "AttributeValueList": [{"S": "x"}]}}
+    for pk, more in ("missing", {}), ("other", {"tags": {"SS": ["y"]}}), ("contained", {"tags": {"SS": ["x"]}}):
+        item = {"pk": {"S": pk}, **more}
+        dynamodb.put_item(TableName=table, Item=item)
+        written = outcome(dynamodb.put_item, TableName=table, Item=item, Expected=condition)
+        assert written == ("OK" if pk == "other" else "ConditionalCheckFailedException")
+        keys = {"pk": {"ComparisonOperator": "EQ", "AttributeValueList": [item["pk"]]}}
+        found = dynamodb.query(TableName=table, KeyConditions=keys, QueryFilter=condition, ConsistentRead=True)
+        assert found["Count"] == (pk == "other")
+    scanned = dynamodb.scan(TableName=table, ScanFilter=condition, ConsistentRead=True)["Items"]
+    assert [item["pk"]["S"] for item in scanned] == ["other"]

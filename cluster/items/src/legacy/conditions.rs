@@ -135,8 +135,10 @@ impl AttributeCondition {
             Operator::Null => Condition::NotExists(path),
             Operator::NotNull => Condition::Exists(path),
             Operator::Contains => Condition::Contains { value: Operand::Path(path), part: value() },
+            // Unlike `NOT contains(…)` of an expression, this fails on a missing attribute.
             Operator::NotContains => {
-                Condition::Not(Box::new(Condition::Contains { value: Operand::Path(path), part: value() }))
+                let contains = Condition::Contains { value: Operand::Path(path.clone()), part: value() };
+                Condition::All(vec![Condition::Exists(path), Condition::Not(Box::new(contains))])
             }
             Operator::BeginsWith => Condition::BeginsWith { value: Operand::Path(path), prefix: value() },
             Operator::Between => Condition::Between { value: Operand::Path(path), lower: value(), upper: value() },

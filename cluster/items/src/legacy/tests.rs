@@ -32,9 +32,10 @@ fn filters_hold_as_awss_do() {
     for (attribute, condition, holds) in [
         ("s", of("EQ", vec!["hello".into()]), true),
         ("s", of("NE", vec!["hello".into()]), false),
-        // What isn't there differs from everything and contains nothing.
+        // A missing attribute differs from everything, and fails every other comparison.
         ("x", of("NE", vec!["hello".into()]), true),
-        ("x", of("NOT_CONTAINS", vec!["hello".into()]), true),
+        ("x", of("NOT_CONTAINS", vec!["hello".into()]), false),
+        ("s", of("NOT_CONTAINS", vec!["z".into()]), true),
         ("n", of("LT", vec![n(6)]), true),
         ("n", of("GE", vec![n(6)]), false),
         ("n", of("LE", vec!["6".into()]), false),
