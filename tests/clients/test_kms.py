@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 from calls import chaos, error_of, outcome, until
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding
+from ec2_volumes import temporary_account
 from identities import EVERYWHERE, ONCE, allow, policy
 
 CONTEXT = {"purpose": "tests", "table": "orders"}
@@ -299,3 +300,19 @@ def test_an_envelope(kms, key):
     sealed = Fernet(base64.urlsafe_b64encode(made["Plaintext"])).encrypt(b"a long file")
     opened = kms.decrypt(CiphertextBlob=made["CiphertextBlob"])["Plaintext"]
     assert Fernet(base64.urlsafe_b64encode(opened)).decrypt(sealed) == b"a long file"
+
+
+def test_aliases_of_aws_managed_keys_are_listed_before_their_first_use():
+    with temporary_account() as session:
+        kms = session.client("kms")
+
+        def targets(**members):
+            aliases = list(kms.get_paginator("list_aliases").paginate(Limit=3, **members).search("Aliases"))
+            assert len(aliases) == len({alias["AliasArn"] for alias in aliases})
+            return {alias["AliasName"]: alias.get("TargetKeyId") for alias in aliases}
+
+        before = targets()
+        assert (before["alias/aws/s3"], before["alias/aws/dynamodb"]) == (None, None)
+        key = kms.describe_key(KeyId="alias/aws/s3")["KeyMetadata"]["KeyId"]
+        assert targets() == before | {"alias/aws/s3": key}
+        assert targets(KeyId=key) == {"alias/aws/s3": key}

@@ -2,9 +2,10 @@
 
 use crate::on_key::{condition_keys, must_be_in_callers_account, permission};
 use crate::prelude::*;
-use breakwater_kms_contract::record;
+use breakwater_kms_contract::{SERVICES, record};
 use breakwater_meta::Compare;
 use breakwater_resources::{Names, Versioned};
+use std::collections::BTreeMap;
 
 const KEYS: &Names = &condition_keys(&[]);
 
@@ -259,6 +260,12 @@ impl ResourceOperation for ListAliases {
             });
             (name, description)
         });
-        page("Aliases", items.collect(), request.marker.as_deref(), request.limit)
+        let mut items: BTreeMap<String, Value> = items.collect();
+        // As at AWS, the alias of an AWS managed key is listed without a target until the key's first use.
+        for name in SERVICES.iter().filter(|_| of_key.is_none()).map(|service| format!("aws/{service}")) {
+            let unused = json!({"AliasName": format!("alias/{name}"), "AliasArn": ctx.keys.alias_arn(account, &name)});
+            items.entry(name).or_insert(unused);
+        }
+        page("Aliases", items.into_iter().collect(), request.marker.as_deref(), request.limit)
     }
 }
