@@ -371,8 +371,9 @@ def test_trails_are_made_changed_and_described(trails):
         ({"Name": "x--y", "S3BucketName": bucket}, "InvalidTrailNameException"),
         ({"Name": "abc", "S3BucketName": "B"}, "InvalidS3BucketNameException"),
         ({"Name": "abc", "S3BucketName": bucket, "S3KeyPrefix": "../x"}, "InvalidS3PrefixException"),
-        ({"Name": "abc", "S3BucketName": bucket, "KmsKeyId": "alias/x"}, "KmsKeyNotFoundException"),
-        ({"Name": "abc", "S3BucketName": bucket, "SnsTopicName": "x"}, "InsufficientSnsTopicPolicyException"),
+        ({"Name": "abc", "S3BucketName": bucket, "KmsKeyId": "alias/x"}, "UnsupportedOperationException"),
+        ({"Name": "abc", "S3BucketName": bucket, "SnsTopicName": "x"}, "UnsupportedOperationException"),
+        ({"Name": "abc", "S3BucketName": bucket, "CloudWatchLogsLogGroupArn": "x"}, "UnsupportedOperationException"),
         ({"Name": "abc", "S3BucketName": bucket, "IsOrganizationTrail": True}, "OrganizationsNotInUseException"),
         ({"Name": "abc", "S3BucketName": bucket, "TagsList": [{"Key": "a"}] * 2}, "InvalidTagParameterException"),
     ]:

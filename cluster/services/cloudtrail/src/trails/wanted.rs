@@ -45,21 +45,19 @@ impl Wanted {
     fn check_elsewhere(&self) -> Result<(), AwsError> {
         let is_given = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
         if is_given(&self.sns_topic_name) {
-            let message = "SNS Topic does not exist or the topic policy is incorrect!";
-            return Err(AwsError::client("InsufficientSnsTopicPolicyException", message));
+            return Err(errors::unsupported("A trail's notification to an SNS topic"));
         }
         if is_given(&self.cloud_watch_logs_role_arn) && !is_given(&self.cloud_watch_logs_log_group_arn) {
             return Err(errors::combination("You must specify a log group ARN together with the role ARN."));
         }
         if is_given(&self.cloud_watch_logs_log_group_arn) {
-            let message = "CloudTrail cannot validate the specified log group ARN.";
-            return Err(AwsError::client("InvalidCloudWatchLogsLogGroupArnException", message));
+            return Err(errors::unsupported("A trail's delivery to CloudWatch Logs"));
         }
         if is_given(&self.kms_key_id) {
-            return Err(AwsError::client("KmsKeyNotFoundException", "The specified KMS key does not exist."));
+            return Err(errors::unsupported("A trail's encryption with a KMS key"));
         }
         if self.is_organization_trail == Some(true) {
-            let message = "Your account is not a member of an organization.";
+            let message = "AWS Organizations is not available in this region yet";
             return Err(AwsError::client("OrganizationsNotInUseException", message));
         }
         Ok(())
