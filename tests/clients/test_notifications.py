@@ -208,3 +208,39 @@ def test_mail_goes_out_through_the_regions_server(own_region):
         mail = wait_for("the message", lambda: server.kept[1:])[0]
         assert server.subjects()[1] == "Köln" and mail["Bcc"] is None
         assert mail.get_payload(decode=True).decode().startswith(".\r\nBcc: x")
+
+
+def test_a_subject_may_have_100_characters(sns, topic):
+    outcomes = [outcome(sns.publish, TopicArn=topic, Message="m", Subject="s" * length) for length in (100, 101)]
+    assert outcomes == ["OK", "InvalidParameter"]
+
+
+def test_a_malformed_entry_fails_its_batch_before_anything_is_published(sns):
+    topic = sns.create_topic(Name=name("t") + ".fifo", Attributes={"FifoTopic": "true"})["TopicArn"]
+    assert "FifoThroughputScope" not in sns.get_topic_attributes(TopicArn=topic)["Attributes"]
+    valid = {"Id": "a", "Message": "m", "MessageGroupId": "g", "MessageDeduplicationId": "a"}
+    for changes, code in [
+        ({"MessageGroupId": None}, "InvalidParameter"),
+        ({"MessageDeduplicationId": None}, "InvalidParameter"),
+        ({"Id": "b.c"}, "InvalidBatchEntryId"),
+        ({"Id": "b" * 81}, "InvalidBatchEntryId"),
+        ({"MessageAttributes": {"a..b": {"DataType": "String", "StringValue": "v"}}}, "ParameterValueInvalid"),
+        ({"MessageAttributes": {"a": {"DataType": "Binary", "StringValue": "v"}}}, "ParameterValueInvalid"),
+    ]:
+        invalid = {member: value for member, value in (valid | {"Id": "b"} | changes).items() if value}
+        assert outcome(sns.publish_batch, TopicArn=topic, PublishBatchRequestEntries=[valid, invalid]) == code
+    first = sns.publish(TopicArn=topic, Message="m", MessageGroupId="g", MessageDeduplicationId="other")
+    assert first["SequenceNumber"] == "10000000000000000001"
+    sns.delete_topic(TopicArn=topic)
+
+
+def test_a_subscription_inherits_what_its_delivery_policy_omits(sns, topic, subscriber):
+    of_topic = {"http": {"defaultRequestPolicy": {"headerContentType": "application/json"}}}
+    sns.set_topic_attributes(TopicArn=topic, AttributeName="DeliveryPolicy", AttributeValue=json.dumps(of_topic))
+    own = {"healthyRetryPolicy": {"minDelayTarget": 1, "maxDelayTarget": 1, "numRetries": 0}}
+    arn = sns.subscribe(
+        TopicArn=topic, Protocol="http", Endpoint=f"http://127.0.0.1:{subscriber.server.server_port}/inherits",
+        Attributes={"DeliveryPolicy": json.dumps(own)}, ReturnSubscriptionArn=True)["SubscriptionArn"]
+    effective = json.loads(sns.get_subscription_attributes(SubscriptionArn=arn)["Attributes"]["EffectiveDeliveryPolicy"])
+    assert effective["requestPolicy"] == {"headerContentType": "application/json"}
+    assert effective["healthyRetryPolicy"]["numRetries"] == 0

@@ -58,31 +58,37 @@ pub fn default_policy(scope: &Scope, topic: &str) -> Value {
     })
 }
 
-/// Parses a delivery policy into its retry policy and its content type.
-fn delivery_policy(document: &str, retries: &str) -> Result<(RetryPolicy, String), AwsError> {
+/// Parses a delivery policy into its retry policy and its content type, if it sets them.
+fn delivery_policy(document: &str, retries: &str) -> Result<(Option<RetryPolicy>, Option<String>), AwsError> {
     let policy: Value =
         serde_json::from_str(document).map_err(|_| invalid_attribute("DeliveryPolicy: failed to parse JSON."))?;
     let policy = policy.get("http").unwrap_or(&policy);
     let retry_policy =
         policy.get(retries).filter(|retry_policy| !retry_policy.is_null()).map(RetryPolicy::parse).transpose();
-    let retry_policy = retry_policy.map_err(|e| invalid_attribute(format!("DeliveryPolicy: {e}")))?.unwrap_or_default();
+    let retry_policy = retry_policy.map_err(|e| invalid_attribute(format!("DeliveryPolicy: {e}")))?;
     let request = if retries == "defaultHealthyRetryPolicy" { "defaultRequestPolicy" } else { "requestPolicy" };
-    let kind = policy[request]["headerContentType"].as_str().unwrap_or(CONTENT_TYPE);
-    match kind.bytes().all(|byte| (0x20..0x7f).contains(&byte)) && kind.len() <= 256 {
-        true => Ok((retry_policy, kind.to_owned())),
+    let kind = policy[request]["headerContentType"].as_str();
+    match kind.is_none_or(|kind| kind.bytes().all(|byte| (0x20..0x7f).contains(&byte)) && kind.len() <= 256) {
+        true => Ok((retry_policy, kind.map(str::to_owned))),
         false => Err(invalid_attribute("DeliveryPolicy: headerContentType is not a valid content type")),
     }
 }
 
-/// Returns the retry policy and content type of a subscription: its own, or else its topic's.
+fn stored_delivery_policy(attributes: Option<&Attributes>, retries: &str) -> (Option<RetryPolicy>, Option<String>) {
+    let document = attributes.and_then(|attributes| attributes.get("DeliveryPolicy"));
+    document.and_then(|document| delivery_policy(document, retries).ok()).unwrap_or_default()
+}
+
+fn topic_delivery(topic: Option<&Topic>) -> (RetryPolicy, String) {
+    let (retries, kind) = stored_delivery_policy(topic.map(|topic| &topic.attributes), "defaultHealthyRetryPolicy");
+    (retries.unwrap_or_default(), kind.unwrap_or_else(|| CONTENT_TYPE.to_owned()))
+}
+
+/// Returns the retry policy and content type of a subscription. Each is its own, or else its topic's.
 pub fn delivery(topic: Option<&Topic>, subscription: &Subscription) -> (RetryPolicy, String) {
-    let own =
-        subscription.attributes.get("DeliveryPolicy").and_then(|text| delivery_policy(text, "healthyRetryPolicy").ok());
-    let inherited = || {
-        let text = topic?.attributes.get("DeliveryPolicy")?;
-        delivery_policy(text, "defaultHealthyRetryPolicy").ok()
-    };
-    own.or_else(inherited).unwrap_or_else(|| (RetryPolicy::default(), CONTENT_TYPE.to_owned()))
+    let (retries, kind) = stored_delivery_policy(Some(&subscription.attributes), "healthyRetryPolicy");
+    let inherited = topic_delivery(topic);
+    (retries.unwrap_or(inherited.0), kind.unwrap_or(inherited.1))
 }
 
 /// The size is checked before a value is parsed. Larger values that earlier releases stored are still used.
@@ -159,11 +165,7 @@ pub fn set_topic(topic: &mut Topic, name: &str, value: &str) -> Result<(), AwsEr
 
 pub fn describe_topic(scope: &Scope, topic: &Topic, subscriptions: &[Subscription]) -> Attributes {
     let confirmed = subscriptions.iter().filter(|subscription| subscription.is_confirmed).count();
-    let (retries, kind) = topic
-        .attributes
-        .get("DeliveryPolicy")
-        .and_then(|text| delivery_policy(text, "defaultHealthyRetryPolicy").ok())
-        .unwrap_or_else(|| (RetryPolicy::default(), CONTENT_TYPE.to_owned()));
+    let (retries, kind) = topic_delivery(Some(topic));
     let effective = json!({"http": {
         "defaultHealthyRetryPolicy": retries.describe(), "disableSubscriptionOverrides": false,
         "defaultRequestPolicy": {"headerContentType": kind}}});
@@ -235,7 +237,7 @@ pub fn set_subscription(subscription: &mut Subscription, name: &str, value: &str
 }
 
 pub fn describe_subscription(scope: &Scope, topic: Option<&Topic>, subscription: &Subscription) -> Attributes {
-    let (retries, _) = delivery(topic, subscription);
+    let (retries, kind) = delivery(topic, subscription);
     let namespace = Namespace(scope);
     let mut attributes = BTreeMap::from([
         ("ConfirmationWasAuthenticated".to_owned(), subscription.requires_signature().to_string()),
@@ -249,7 +251,9 @@ pub fn describe_subscription(scope: &Scope, topic: Option<&Topic>, subscription:
         ("TopicArn".to_owned(), namespace.topic_arn(&subscription.topic)),
     ]);
     if subscription.protocol.starts_with("http") {
-        let effective = json!({"healthyRetryPolicy": retries.describe()});
+        let effective = json!({
+            "healthyRetryPolicy": retries.describe(), "sicklyRetryPolicy": null, "throttlePolicy": null,
+            "requestPolicy": {"headerContentType": kind}, "guaranteed": false});
         attributes.insert("EffectiveDeliveryPolicy".to_owned(), effective.to_string());
     }
     attributes.extend(subscription.attributes.clone());

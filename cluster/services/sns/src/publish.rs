@@ -1,19 +1,18 @@
 //! Publish and PublishBatch.
 
-use crate::attributes::filter;
 use crate::encryption::{MessageKey, from_kms};
 use crate::fifo::{self, Next};
-use crate::filter::{Budget, BudgetExceeded, attribute_values};
+use crate::matching::recipients;
 use crate::prelude::*;
 use crate::record::{Delivery, Message, MessageKind, delivery_key, message_key};
 use breakwater_service_keys::Actor;
-use std::cell::LazyCell;
 use uuid::Uuid;
 
 const BYTES_MAX: usize = 256 << 10;
-/// Only a service's subject can have this length. Those of Publish must be shorter.
 pub const SUBJECT_CHARS_MAX: usize = 100;
 const BATCH_MAX: usize = 10;
+const ENTRY_ID_CHARS_MAX: usize = 80;
+const ATTRIBUTE_NAME_BYTES_MAX: usize = 256;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -37,27 +36,40 @@ pub struct MessageInput {
     message_deduplication_id: Option<String>,
 }
 
+fn check_attribute_name(name: &str) -> Result<(), String> {
+    if let Some(c) = name.chars().find(|c| !c.is_ascii_alphanumeric() && !"_-.".contains(*c)) {
+        return Err(format!(
+            "Invalid non-alphanumeric character '#x{:X}' was found in the message attribute name. Can only include \
+             alphanumeric characters, hyphens, underscores, or dots.",
+            u32::from(c)
+        ));
+    }
+    let problems = [
+        (name.is_empty(), "Message attribute name must not be empty."),
+        (name.len() > ATTRIBUTE_NAME_BYTES_MAX, "Length of message attribute name must be less than 256 bytes."),
+        (name.starts_with('.'), "Invalid message attribute name starting with character '.' was found."),
+        (name.ends_with('.'), "Invalid message attribute name ending with character '.' was found."),
+        (name.contains(".."), "Message attribute name can not have successive '.' character."),
+    ];
+    problems.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, reason)| Err(reason.to_owned()))
+}
+
 fn attribute(name: &str, attribute: &Attribute) -> Result<(String, String), AwsError> {
     let error = |reason: String| AwsError::client("ParameterValueInvalid", reason);
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    if name.is_empty()
-        || name.len() > 256
-        || !name.chars().all(is_valid)
-        || name.starts_with('.')
-        || name.ends_with('.')
-    {
-        return Err(error(format!("Invalid message attribute name: {name}")));
-    }
+    check_attribute_name(name).map_err(error)?;
     let kind = attribute.data_type.as_str();
-    let value = match kind.split('.').next() {
-        Some("String" | "Number") => &attribute.string_value,
-        Some("Binary") => &attribute.binary_value,
+    let (field, value, other_value) = match kind.split('.').next() {
+        Some("String" | "Number") => ("String", &attribute.string_value, &attribute.binary_value),
+        Some("Binary") => ("Binary", &attribute.binary_value, &attribute.string_value),
         _ => {
             return Err(error(format!(
                 "The message attribute '{name}' has an invalid message attribute type, the set of supported type prefixes is Binary, Number, and String."
             )));
         }
     };
+    if value.is_none() && other_value.is_some() {
+        return Err(error(format!("The message attribute '{name}' with type '{kind}' must use field '{field}'.")));
+    }
     let value = value.as_ref().filter(|value| !value.is_empty());
     let value = value.ok_or_else(|| error(format!("The message attribute '{name}' must contain non-empty message attribute value for message attribute type '{kind}'.")))?;
     if kind.starts_with("Number") && value.parse::<f64>().is_err() {
@@ -73,6 +85,10 @@ impl MessageInput {
             name.len() + value.data_type.len() + text(&value.string_value) + text(&value.binary_value)
         };
         self.message.len() + self.message_attributes.iter().map(attribute).sum::<usize>()
+    }
+
+    fn fifo_ids(&self, topic: &Topic) -> Result<Option<(String, String)>, AwsError> {
+        fifo::ids(topic, self.message_group_id.as_deref(), self.message_deduplication_id.as_deref(), &self.message)
     }
 
     fn texts(&self) -> Result<BTreeMap<String, String>, AwsError> {
@@ -99,7 +115,7 @@ impl MessageInput {
         }
         let is_valid = |subject: &String| {
             let length = subject.chars().count();
-            length > 0 && length < SUBJECT_CHARS_MAX && !subject.chars().any(char::is_control)
+            length > 0 && length <= SUBJECT_CHARS_MAX && !subject.chars().any(char::is_control)
         };
         if self.subject.as_ref().is_some_and(|subject| !is_valid(subject)) {
             return Err(invalid("Subject"));
@@ -123,30 +139,15 @@ impl MessageInput {
 }
 
 /// Returns the writes that store a message and its deliveries. There are none if no subscription matches.
-pub fn deliveries(
+pub async fn deliveries(
     subscriptions: &[Subscription],
     message: &Message,
     key: Option<&MessageKey>,
 ) -> Result<Vec<Op>, AwsError> {
-    // Each is parsed once for all filter policies. A body that isn't a JSON object matches nothing; so does a message
-    // without attributes.
-    let body = LazyCell::new(|| serde_json::from_str(message.texts.get("default")?).ok().filter(Value::is_object));
-    let attributes = LazyCell::new(|| (!message.attributes.is_empty()).then(|| attribute_values(&message.attributes)));
-    let (mut ops, mut budget) = (Vec::new(), Budget::default());
-    for subscription in subscriptions.iter().filter(|subscription| subscription.is_confirmed) {
-        let matches = match filter(subscription) {
-            Ok(None) => Ok(true),
-            Ok(Some((filter, matches_body))) => {
-                let value = if matches_body { &*body } else { &*attributes };
-                value.as_ref().map_or(Ok(false), |value| filter.matches(value, &mut budget))
-            }
-            Err(_) => Ok(false),
-        };
-        let too_large =
-            "Message Reason: the message has too many values to be matched against the topic's filter policies";
-        if matches.map_err(|BudgetExceeded| invalid(too_large))? {
-            ops.push(put(delivery_key(&message.id, &subscription.id), &Delivery::of(subscription))?);
-        }
+    let receives = recipients(subscriptions, message).await?;
+    let mut ops = Vec::new();
+    for (subscription, _) in subscriptions.iter().zip(receives).filter(|(_, receives)| *receives) {
+        ops.push(put(delivery_key(&message.id, &subscription.id), &Delivery::of(subscription))?);
     }
     if !ops.is_empty() {
         ops.push(put(message_key(&message.id), &message.seal(key)?)?);
@@ -199,11 +200,10 @@ impl Context {
     ) -> Result<Value, AwsError> {
         let Destination { scope, topic, subscriptions, key } = destination;
         let message = input.message(scope, topic, self.clock.unix_ms())?;
-        let (group, id) = (input.message_group_id.as_deref(), input.message_deduplication_id.as_deref());
-        if let Some(ids) = fifo::ids(topic, group, id, &input.message)? {
+        if let Some(ids) = input.fifo_ids(topic)? {
             return self.publish_in_order(call, destination, message, &ids, receipt).await;
         }
-        let ops = deliveries(subscriptions, &message, key.as_ref())?;
+        let ops = deliveries(subscriptions, &message, key.as_ref()).await?;
         let response = json!({"MessageId": message.id});
         if !ops.is_empty() {
             let change = || Change { compares: vec![], ops: ops.clone(), response: response.clone() };
@@ -238,7 +238,7 @@ impl Context {
             };
             let response = describe(&message.id, order.sequence);
             message.order = Some(order);
-            ops.extend(deliveries(subscriptions, &message, key.as_ref())?);
+            ops.extend(deliveries(subscriptions, &message, key.as_ref()).await?);
             Ok(with_receipt(Change { compares, ops, response }, receipt))
         };
         self.store().note(call, plan).await.map(|(response, _)| response)
@@ -282,6 +282,24 @@ struct BatchEntry {
     input: MessageInput,
 }
 
+impl BatchEntry {
+    /// As at AWS, these mistakes fail the complete batch.
+    fn check(&self, topic: &Topic) -> Result<(), AwsError> {
+        let invalid_id = |problem: &str| {
+            let message = format!("The Id of a batch entry in the batch request {problem}: {:.256}", self.id);
+            Err(AwsError::client("InvalidBatchEntryId", message))
+        };
+        if self.id.is_empty() || !self.id.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
+            return invalid_id("contains an impermissible character");
+        }
+        if self.id.len() > ENTRY_ID_CHARS_MAX {
+            return invalid_id("is too long");
+        }
+        self.input.message_attributes.iter().try_for_each(|(name, value)| attribute(name, value).map(drop))?;
+        self.input.fifo_ids(topic).map(drop)
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BatchRequest {
@@ -321,6 +339,7 @@ impl ResourceOperation for PublishBatch {
             return error("BatchRequestTooLong", "The length of all the messages put together is more than the limit.");
         }
         let destination = ctx.destination(call, &request.topic_arn).await?;
+        entries.iter().try_for_each(|entry| entry.check(&destination.topic))?;
         let (mut successful, mut failed) = (Vec::new(), Vec::new());
         for entry in entries {
             match ctx.publish(call, &destination, &entry.input, None).await {

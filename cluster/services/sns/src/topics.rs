@@ -141,6 +141,10 @@ impl ResourceOperation for GetTopicAttributes {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: TopicRequest) -> Result<Value, AwsError> {
         let (scope, Versioned { record: topic, .. }) = ctx.topic(call, &request.topic_arn).await?;
         let mut attributes = describe_topic(&scope, &topic, &ctx.subscriptions(call, &scope, &topic.name).await?);
+        // AWS doesn't return this attribute's default.
+        if !topic.attributes.contains_key("FifoThroughputScope") {
+            attributes.remove("FifoThroughputScope");
+        }
         if let Some(policy) = attributes.get_mut("Policy") {
             *policy = resource_policies::describe(&ctx.meta, call, policy, &topic.principal_ids).await?;
         }
