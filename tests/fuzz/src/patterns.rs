@@ -1,7 +1,8 @@
 //! Fuzzes user-written patterns: SNS filter policies, Parameter Store patterns, and schedules.
 
+use breakwater_evaluation::Budget;
 use breakwater_schedules::Schedule;
-use breakwater_sns::filter::{Budget, Filter};
+use breakwater_sns::filter::{Filter, LIMITS};
 
 /// Splits the input after its first line.
 fn two_parts(data: &[u8]) -> Option<(&str, &str)> {
@@ -13,7 +14,7 @@ fn two_parts(data: &[u8]) -> Option<(&str, &str)> {
 pub(crate) fn filter(data: &[u8]) {
     let Some((policy, message)) = two_parts(data) else { return };
     let message = serde_json::from_str(message).unwrap_or_default();
-    let matches = |nests| Filter::parse(policy, nests).map(|filter| filter.matches(&message, &mut Budget::default()));
+    let matches = |nests| Filter::parse(policy, nests).map(|filter| filter.matches(&message, &Budget::new(LIMITS)));
     let (of_attributes, of_body) = (matches(false), matches(true));
     if of_attributes.is_ok() && !policy.contains(['.', '\\']) {
         assert_eq!(of_attributes, of_body);
@@ -53,9 +54,9 @@ pub(crate) fn recurrence(data: &[u8]) {
 
 /// A Java pattern and a value. What matches as a whole is also found, and agrees with a look-ahead of the same pattern.
 pub(crate) fn regex(data: &[u8]) {
-    use breakwater_patterns::{Budget, Pattern};
+    use breakwater_patterns::Pattern;
     let Some((text, value)) = two_parts(data) else { return };
-    let budget = &mut Budget::default();
+    let budget = &Budget::default();
     let Ok(pattern) = Pattern::new(text, budget) else { return };
     let Ok(matches) = pattern.matches(value, budget) else { return };
     if matches {

@@ -31,7 +31,7 @@ pub fn contains(class: &Class, c: char) -> bool {
 }
 
 /// Returns the class of `\p{NAME}`. `is_unicode` is the flag `U`, without which POSIX's classes have only ASCII.
-pub fn property(name: &str, is_unicode: bool, budget: &mut Budget) -> Result<Class, PatternError> {
+pub fn property(name: &str, is_unicode: bool, budget: &Budget) -> Result<Class, PatternError> {
     let (ascii, unicode) = match name.strip_prefix("Is").unwrap_or(name).to_ascii_lowercase().as_str() {
         "lower" | "javalowercase" => ("az", r"\p{Lowercase}"),
         "upper" | "javauppercase" => ("AZ", r"\p{Uppercase}"),
@@ -57,7 +57,7 @@ pub fn property(name: &str, is_unicode: bool, budget: &mut Budget) -> Result<Cla
     }
 }
 
-fn unicode_table(pattern: &str, budget: &mut Budget) -> Result<Class, PatternError> {
+fn unicode_table(pattern: &str, budget: &Budget) -> Result<Class, PatternError> {
     budget.charge(PROPERTY_STEPS)?;
     let unknown = PatternError::Invalid("unknown character property");
     match regex_syntax::parse(pattern).map_err(|_| unknown)?.into_kind() {
@@ -69,7 +69,7 @@ fn unicode_table(pattern: &str, budget: &mut Budget) -> Result<Class, PatternErr
 }
 
 /// Adds the other case of each letter. Without the flag `u`, Java folds only ASCII.
-pub fn fold_case(class: &mut Class, is_unicode: bool, budget: &mut Budget) -> Result<(), PatternError> {
+pub fn fold_case(class: &mut Class, is_unicode: bool, budget: &Budget) -> Result<(), PatternError> {
     let mut letters = class.clone();
     if !is_unicode {
         letters.intersect(&ranges("AZaz"));

@@ -48,13 +48,15 @@ pub struct Program {
     pub has_back_references: bool,
 }
 
-pub fn compile(tree: Tree, budget: &mut Budget) -> Result<Program, PatternError> {
+pub fn compile(tree: Tree, budget: &Budget) -> Result<Program, PatternError> {
     let Tree { root, classes, groups, has_back_references } = tree;
     let slots = (groups + 1) * SLOTS_PER_GROUP;
     let mut program = Program { instructions: Vec::new(), classes, groups, slots, has_back_references };
     program.add(&root, budget)?;
     program.push(Instruction::Accept);
     budget.charge(program.instructions.len())?;
+    let ranges: usize = program.classes.iter().map(|class| size_of_val(class.ranges())).sum();
+    budget.reserve(size_of_val(program.instructions.as_slice()) + ranges)?;
     Ok(program)
 }
 
@@ -70,7 +72,7 @@ impl Program {
     }
 
     /// Adds the instructions of a node, and returns how many characters it matches at most.
-    fn add(&mut self, node: &Node, budget: &mut Budget) -> Result<usize, PatternError> {
+    fn add(&mut self, node: &Node, budget: &Budget) -> Result<usize, PatternError> {
         budget.charge(4)?;
         if self.instructions.len() > INSTRUCTIONS_MAX {
             return Err(PatternError::TooComplex);
@@ -141,7 +143,7 @@ impl Program {
     }
 
     /// Returns the index of the loop's split, which the caller writes.
-    fn add_loop(&mut self, body: &Node, budget: &mut Budget) -> Result<usize, PatternError> {
+    fn add_loop(&mut self, body: &Node, budget: &Budget) -> Result<usize, PatternError> {
         let split = self.reserve();
         if let Node::Class(_) = body {
             self.add(body, budget)?;

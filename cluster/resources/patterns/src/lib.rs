@@ -14,8 +14,11 @@ mod compile;
 mod parse;
 mod run;
 
+pub use breakwater_evaluation::Budget;
+
+use breakwater_evaluation::Exceeded;
+
 const PATTERN_BYTES_MAX: usize = 8 << 10;
-const STEPS_MAX: usize = 20_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
@@ -26,23 +29,17 @@ pub enum PatternError {
     TooComplex,
 }
 
-/// The work that compiling and matching have done so far. Use one for all patterns of a request.
-#[derive(Debug, Default)]
-pub struct Budget {
-    steps: usize,
-}
-
-impl Budget {
-    fn charge(&mut self, steps: usize) -> Result<(), PatternError> {
-        self.steps = self.steps.saturating_add(steps);
-        if self.steps > STEPS_MAX { Err(PatternError::TooComplex) } else { Ok(()) }
+impl From<Exceeded> for PatternError {
+    fn from(_: Exceeded) -> PatternError {
+        PatternError::TooComplex
     }
 }
 
+/// Use one budget for all patterns of a request.
 pub struct Pattern(compile::Program);
 
 impl Pattern {
-    pub fn new(text: &str, budget: &mut Budget) -> Result<Pattern, PatternError> {
+    pub fn new(text: &str, budget: &Budget) -> Result<Pattern, PatternError> {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(PatternError::TooComplex);
         }
@@ -50,12 +47,12 @@ impl Pattern {
     }
 
     /// Whether the whole value matches, as with Java's `Matcher.matches`.
-    pub fn matches(&self, value: &str, budget: &mut Budget) -> Result<bool, PatternError> {
+    pub fn matches(&self, value: &str, budget: &Budget) -> Result<bool, PatternError> {
         run::search(&self.0, value, true, budget)
     }
 
     /// Whether a part of the value matches, as with Java's `Matcher.find`.
-    pub fn is_found_in(&self, value: &str, budget: &mut Budget) -> Result<bool, PatternError> {
+    pub fn is_found_in(&self, value: &str, budget: &Budget) -> Result<bool, PatternError> {
         run::search(&self.0, value, false, budget)
     }
 }

@@ -87,10 +87,10 @@ struct Parser<'p> {
     /// The name of each capturing group so far; empty if it has none.
     groups: Vec<&'p str>,
     has_back_references: bool,
-    budget: &'p mut Budget,
+    budget: &'p Budget,
 }
 
-pub fn parse(text: &str, budget: &mut Budget) -> Parsed<Tree> {
+pub fn parse(text: &str, budget: &Budget) -> Parsed<Tree> {
     let text = without_quotations(text);
     let (flags, classes, groups) = Default::default();
     let mut parser = Parser { rest: &text, flags, depth: 0, classes, groups, has_back_references: false, budget };

@@ -25,10 +25,10 @@ struct Matcher<'m> {
     alternatives: Vec<Alternative>,
     /// For each split, a bit for each position at which it was tried. A second attempt would fail like the first.
     visited: Vec<Vec<u8>>,
-    budget: &'m mut Budget,
+    budget: &'m Budget,
 }
 
-pub fn search(program: &Program, value: &str, is_whole: bool, budget: &mut Budget) -> Result<bool, PatternError> {
+pub fn search(program: &Program, value: &str, is_whole: bool, budget: &Budget) -> Result<bool, PatternError> {
     budget.charge(value.len() + program.instructions.len() + program.slots)?;
     let value: Vec<char> = value.chars().collect();
     let (starts, end) = if is_whole { (0..=0, Some(value.len())) } else { (0..=value.len(), None) };

@@ -3,7 +3,7 @@
 use breakwater_patterns::{Budget, Pattern, PatternError};
 
 fn matches(pattern: &str, value: &str) -> Result<bool, PatternError> {
-    let budget = &mut Budget::default();
+    let budget = &Budget::default();
     Pattern::new(pattern, budget)?.matches(value, budget)
 }
 
@@ -41,7 +41,7 @@ fn patterns_match_whole_values() {
 
 #[test]
 fn a_search_matches_part_of_a_value() {
-    let budget = &mut Budget::default();
+    let budget = &Budget::default();
     let pattern = Pattern::new(r"\bb+\b", budget).unwrap();
     assert_eq!(["a bb c", "abb"].map(|value| pattern.is_found_in(value, budget)), [Ok(true), Ok(false)]);
 }
@@ -63,7 +63,7 @@ fn ambiguous_patterns_and_long_values_fit_the_budget() {
     {
         assert_eq!(matches(pattern, &value), Ok(expected), "{pattern}");
     }
-    let budget = &mut Budget::default();
+    let budget = &Budget::default();
     for _ in 0..200 {
         assert_eq!(Pattern::new(r"[\p{L}+=,.@-]{1,128}", budget).unwrap().matches(&value[..128], budget), Ok(true));
     }

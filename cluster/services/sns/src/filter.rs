@@ -1,5 +1,6 @@
 //! Filter policies, which select the messages that a subscription receives. This module does no I/O.
 
+use breakwater_resources::{Budget, Exceeded, Limits};
 use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
@@ -9,7 +10,7 @@ const COMBINATIONS_MAX: usize = 150;
 const WILDCARDS_MAX: usize = 3;
 /// The budget for matching one message against all filter policies of its topic. A step is one short value tested
 /// against one rule.
-const STEPS_MAX: usize = 50_000_000;
+pub const LIMITS: Limits = Limits::steps(50_000_000);
 const BYTES_PER_STEP: usize = 16;
 const OR: &str = "$or";
 const TOO_COMPLEX: &str = "Filter policy is too complex";
@@ -74,26 +75,6 @@ impl ValueSet {
 
     fn contains(&self, value: &Value) -> bool {
         number_bits(value).map_or_else(|| self.others.contains(value), |bits| self.numbers.contains(&bits))
-    }
-}
-
-/// The steps that are left for matching one message.
-pub struct Budget(usize);
-
-/// The message and the filter policies are too large to be matched against each other.
-#[derive(Debug, PartialEq, Eq)]
-pub struct BudgetExceeded;
-
-impl Default for Budget {
-    fn default() -> Budget {
-        Budget(STEPS_MAX)
-    }
-}
-
-impl Budget {
-    fn spend(&mut self, steps: usize) -> Result<(), BudgetExceeded> {
-        self.0 = self.0.checked_sub(steps).ok_or(BudgetExceeded)?;
-        Ok(())
     }
 }
 
@@ -309,17 +290,12 @@ fn steps(value: &Value) -> usize {
 
 /// Collects the values at a path, also inside arrays. It recurses as deep as the message's JSON, which its parser
 /// limits to 128 levels.
-fn values<'v>(
-    value: &'v Value,
-    path: &[String],
-    found: &mut Vec<&'v Value>,
-    budget: &mut Budget,
-) -> Result<(), BudgetExceeded> {
-    budget.spend(1)?;
+fn values<'v>(value: &'v Value, path: &[String], found: &mut Vec<&'v Value>, budget: &Budget) -> Result<(), Exceeded> {
+    budget.charge(1)?;
     match (value, path.split_first()) {
         (Value::Array(all), _) => all.iter().try_for_each(|one| values(one, path, found, budget))?,
         (Value::Object(object), Some((first, rest))) => {
-            budget.spend(first.len() / BYTES_PER_STEP)?;
+            budget.charge(first.len() / BYTES_PER_STEP)?;
             if let Some(inner) = object.get(first) {
                 values(inner, rest, found, budget)?;
             }
@@ -331,7 +307,7 @@ fn values<'v>(
 }
 
 impl Clause {
-    fn matches(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+    fn matches(&self, message: &Value, budget: &Budget) -> Result<bool, Exceeded> {
         match self {
             Clause::Any(branches) => {
                 for branch in branches {
@@ -347,7 +323,7 @@ impl Clause {
                 if found.is_empty() {
                     return Ok(rules.contains(&Rule::Exists(false)));
                 }
-                budget.spend(rules.len() * found.iter().copied().map(steps).sum::<usize>())?;
+                budget.charge(rules.len() * found.iter().copied().map(steps).sum::<usize>())?;
                 Ok(found.iter().any(|value| rules.iter().any(|rule| rule.matches(value))))
             }
         }
@@ -366,7 +342,7 @@ impl Filter {
         }
     }
 
-    pub fn matches(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+    pub fn matches(&self, message: &Value, budget: &Budget) -> Result<bool, Exceeded> {
         for clause in &self.0 {
             if !clause.matches(message, budget)? {
                 return Ok(false);

@@ -17,6 +17,7 @@ pub mod filter;
 mod http;
 mod keyed_limit;
 mod mail;
+mod matching;
 mod permissions;
 mod prelude;
 mod protocols;

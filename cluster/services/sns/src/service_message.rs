@@ -16,8 +16,11 @@ use breakwater_service_keys::{Actor, Authority, ServiceCall};
 use breakwater_types::Scope;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
+
+const THROTTLED_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 const PAGE: usize = 500;
 
@@ -57,7 +60,8 @@ pub struct Publisher {
 
 impl Publisher {
     /// Returns the writes that publish a message, or the reason why it is invalid.
-    pub fn ops(&self, subject: &str, text: String, unix_ms: i64) -> Result<Vec<Op>, String> {
+    #[boxed]
+    pub async fn ops(&self, subject: &str, text: String, unix_ms: i64) -> Result<Vec<Op>, String> {
         let message = Message {
             id: Uuid::new_v4().to_string(),
             topic: self.topic.clone(),
@@ -70,7 +74,13 @@ impl Publisher {
             sealed: None,
             scope: self.scope.clone(),
         };
-        deliveries(&self.subscriptions, &message, self.key.as_ref()).map_err(|e| e.message.into_owned())
+        loop {
+            match deliveries(&self.subscriptions, &message, self.key.as_ref()).await {
+                // A full queue of evaluations doesn't make the message invalid.
+                Err(e) if e.code == "ThrottlingException" => tokio::time::sleep(THROTTLED_RETRY_DELAY).await,
+                result => return result.map_err(|e| e.message.into_owned()),
+            }
+        }
     }
 }
 
@@ -158,8 +168,10 @@ impl ServiceMessage<'_> {
         role: Option<(&dyn Authorizer, &Call)>,
         deadline: Instant,
     ) -> Result<Result<Vec<Op>, String>, MetaError> {
-        let publisher = self.publisher(ctx, role, deadline).await?.map_err(|rejection| rejection.reason);
-        Ok(publisher.and_then(|publisher| publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms())))
+        Ok(match self.publisher(ctx, role, deadline).await? {
+            Ok(publisher) => publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms()).await,
+            Err(rejection) => Err(rejection.reason),
+        })
     }
 
     /// Checks that the topic accepts messages from this source. The subject and the text don't matter.

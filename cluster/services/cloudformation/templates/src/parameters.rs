@@ -27,7 +27,7 @@ pub struct Parameter {
 
 const BOUNDS: [&str; 5] = ["AllowedPattern", "MinLength", "MaxLength", "MinValue", "MaxValue"];
 
-fn all_match(pattern: &str, values: &[&str], budget: &mut Budget) -> Result<bool, PatternError> {
+fn all_match(pattern: &str, values: &[&str], budget: &Budget) -> Result<bool, PatternError> {
     let pattern = Pattern::new(pattern, budget)?;
     values.iter().try_fold(true, |all, value| Ok(all && pattern.matches(value, budget)?))
 }
@@ -85,7 +85,7 @@ impl Parameter {
         self.kind.starts_with("AWS::SSM::Parameter::Value<")
     }
 
-    fn check(&self, given: &str, budget: &mut Budget) -> Result<(), TemplateError> {
+    fn check(&self, given: &str, budget: &Budget) -> Result<(), TemplateError> {
         let name = &self.name;
         let refuse =
             |reason: String| {
@@ -172,11 +172,11 @@ impl Template {
         if !unknown.is_empty() {
             return invalid(format!("Parameters: [{}] do not exist in the template", unknown.join(", ")));
         }
-        let (mut all, mut missing, mut budget) = (BTreeMap::new(), Vec::new(), Budget::default());
+        let (mut all, mut missing, budget) = (BTreeMap::new(), Vec::new(), Budget::default());
         for parameter in &self.parameters {
             match given.get(&parameter.name).or(parameter.default.as_ref()) {
                 Some(text) => {
-                    parameter.check(text, &mut budget)?;
+                    parameter.check(text, &budget)?;
                     all.insert(parameter.name.clone(), text.clone());
                 }
                 None => missing.push(parameter.name.as_str()),

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 fn matches(policy: &Value, message: &Value) -> bool {
-    Filter::parse(&policy.to_string(), true).unwrap().matches(message, &mut Budget::default()).unwrap()
+    Filter::parse(&policy.to_string(), true).unwrap().matches(message, &Budget::new(LIMITS)).unwrap()
 }
 
 #[test]
@@ -73,8 +73,8 @@ fn a_long_list_of_exceptions_takes_one_step_for_each_value() {
     let numbers: Vec<u32> = (0..30_000).collect();
     let filter = Filter::parse(&json!({"k": [{"anything-but": numbers}]}).to_string(), true).unwrap();
     let message = json!({"k": numbers});
-    assert_eq!(filter.matches(&message, &mut Budget(61_000)), Ok(false));
-    assert_eq!(filter.matches(&message, &mut Budget(59_000)), Err(BudgetExceeded));
+    assert_eq!(filter.matches(&message, &Budget::new(Limits::steps(61_000))), Ok(false));
+    assert_eq!(filter.matches(&message, &Budget::new(Limits::steps(59_000))), Err(Exceeded::Steps));
     assert!(matches(&json!({"k": [0]}), &json!({"k": -0.0})));
 }
 
@@ -94,7 +94,7 @@ proptest! {
     #[test]
     fn any_text_is_parsed_or_rejected(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, is_nested: bool) {
         if let Ok(filter) = Filter::parse(&text, is_nested) {
-            filter.matches(&json!({"a": "b"}), &mut Budget::default()).unwrap();
+            filter.matches(&json!({"a": "b"}), &Budget::new(LIMITS)).unwrap();
         }
     }
 
