@@ -423,3 +423,16 @@ def test_an_instance_is_imaged_restarted_and_terminated(runbooks, fleet):
     [image] = ec2.describe_images(ImageIds=found["Outputs"]["image.ImageId"])["Images"]
     ec2.deregister_image(ImageId=image["ImageId"], DeleteAssociatedSnapshots=True)
     assert (image["State"], instance.state) == ("available", "terminated")
+
+
+def test_a_selector_that_reads_the_response_again_and_again_ends(runbooks):
+    def describe(step_name, selector):
+        return api(step_name, "ec2:DescribeInstanceTypes", outputs=[output("Found", selector, "StringList")])
+
+    # The first filter holds at its first match. The second never does, so it would visit every combination.
+    execution = runbooks.run(
+        describe("matches", "$.InstanceTypes[0:4].*[?$.*.*.*[?$.*.*.*]]"),
+        describe("exhausts", "$.InstanceTypes[*].*[?$.*.*.*[?$.*.*.*.none]]"),
+    )
+    assert "Step exhausts: The selector is too complex" in execution.wait_for("Failed")["FailureMessage"]
+    assert execution.statuses() == [("matches", "Success"), ("exhausts", "Failed")]

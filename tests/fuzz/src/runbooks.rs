@@ -1,5 +1,6 @@
 //! Fuzzes the validation of Automation's runbooks, and the evaluation of their references, selectors and branches.
 
+use breakwater_evaluation::Budget;
 use breakwater_runbooks::{Environment, Outcome, Runbook, Selector, choose, duration_ms};
 use serde_json::{Value, json};
 
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 pub(crate) fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let response = json!({"Items": [{"Id": "a", "Size": 1.5, "Tags": [{"Key": "k", "Value": null}]}, {"On": true}]});
-    let _ = Selector::parse(text).and_then(|selector| selector.select(&response));
+    let _ = Selector::parse(text).and_then(|selector| selector.select(&response, &Budget::default()));
     assert!(duration_ms(text).is_none_or(|ms| ms >= 0));
     let Ok(body) = serde_json::from_str::<Value>(text) else { return };
     let Ok(runbook) = Runbook::parse(&body) else { return };
@@ -16,8 +17,10 @@ pub(crate) fn run(data: &[u8]) {
     let mut environment = Environment { parameters, ..Environment::default() };
     for (position, step) in runbook.steps.iter().enumerate() {
         let _ = step.inputs(&environment).and_then(|inputs| choose(&inputs));
-        let outputs =
-            step.outputs.iter().filter_map(|output| Some((output.name.clone(), output.select(&response).ok()??)));
+        let outputs = step
+            .outputs
+            .iter()
+            .filter_map(|output| Some((output.name.clone(), output.select(&response, &Budget::default()).ok()??)));
         environment.outputs.insert(step.name.clone(), outputs.collect());
         let chosen = step.choices.iter().map(|choice| Outcome::Chose(*choice));
         for outcome in chosen.chain([Outcome::Succeeded, Outcome::Failed, Outcome::Cancelled]) {

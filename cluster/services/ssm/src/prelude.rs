@@ -5,7 +5,8 @@ pub use crate::parameters::record::{PARAMETER, ParameterRecord, VersionRecord};
 pub use crate::parameters::{arn, not_found};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, OperationEntry, Part, Plane};
 pub use breakwater_resources::{
-    Change, Page, ResourceKind, ResourceOperation, ServiceContext, Tag, operation, put, resource_entry, seconds,
+    Change, Page, ResourceKind, ResourceOperation, ServiceContext, Tag, evaluate, operation, put, resource_entry,
+    seconds,
 };
 pub use breakwater_types::Scope;
 pub use serde::{Deserialize, Serialize};

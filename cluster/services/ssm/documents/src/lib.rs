@@ -17,7 +17,7 @@ mod yaml;
 pub use parameters::Parameter;
 
 use breakwater_commands_contract::orders::Step;
-use breakwater_patterns::Budget;
+use breakwater_evaluation::Budget;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,8 +96,8 @@ impl Document {
         if let Some(name) = given.keys().find(|name| !self.parameters.iter().any(|known| known.name == **name)) {
             return invalid(format!("The document has no parameter \"{name}\"."));
         }
-        let (mut substitution, mut budget) = (placeholders::Substitution::new(stored), Budget::default());
-        let bind = |one: &Parameter| Ok((one.name.clone(), one.bind(given, &mut substitution, &mut budget)?));
+        let (mut substitution, budget) = (placeholders::Substitution::new(stored), Budget::default());
+        let bind = |one: &Parameter| Ok((one.name.clone(), one.bind(given, &mut substitution, &budget)?));
         self.parameters.iter().map(bind).collect()
     }
 

@@ -3,7 +3,8 @@
 use crate::placeholders::{Substitution, is_parameter_name};
 use crate::syntax::{check_keys, scalar_text};
 use crate::{Bound, Given, Invalid, invalid};
-use breakwater_patterns::{Budget, Pattern};
+use breakwater_evaluation::Budget;
+use breakwater_patterns::Pattern;
 use serde_json::Value;
 use std::ops::RangeInclusive;
 
@@ -80,16 +81,16 @@ pub struct Parameter {
 }
 
 pub fn declarations(section: &Value) -> Result<Vec<Parameter>, Invalid> {
-    let mut budget = Budget::default();
+    let budget = Budget::default();
     match section {
         Value::Null => Ok(Vec::new()),
-        Value::Object(all) => all.iter().map(|(name, one)| Parameter::parse(name, one, &mut budget)).collect(),
+        Value::Object(all) => all.iter().map(|(name, one)| Parameter::parse(name, one, &budget)).collect(),
         _ => invalid("\"parameters\" must be a map from names to declarations."),
     }
 }
 
 impl Parameter {
-    fn parse(name: &str, declaration: &Value, budget: &mut Budget) -> Result<Parameter, Invalid> {
+    fn parse(name: &str, declaration: &Value, budget: &Budget) -> Result<Parameter, Invalid> {
         let owner = format!("Parameter {name:?}");
         let wrong = |problem: &str| Invalid(format!("{owner} {problem}."));
         if !is_parameter_name(name) {
@@ -174,7 +175,7 @@ impl Parameter {
         &self,
         given: &Given,
         substitution: &mut Substitution<'_>,
-        budget: &mut Budget,
+        budget: &Budget,
     ) -> Result<Value, Invalid> {
         let resolved = substitution.apply(&self.unresolved(given)?, &Bound::new())?;
         let Some(value) = self.convert(&resolved) else {
@@ -191,7 +192,10 @@ impl Parameter {
         self.check_items(items, budget).map(|()| value.clone())
     }
 
-    fn check_items(&self, items: &[Value], budget: &mut Budget) -> Result<(), Invalid> {
+    fn check_items(&self, items: &[Value], budget: &Budget) -> Result<(), Invalid> {
+        if budget.charge(items.len().saturating_mul(self.allowed_values.as_ref().map_or(0, Vec::len))).is_err() {
+            return self.refuse("has too many items to be checked against its allowedValues");
+        }
         if let Some(allowed) = &self.allowed_values
             && !items.iter().all(|item| allowed.contains(item))
         {

@@ -1,6 +1,7 @@
 //! `{{ name }}` and `{{ssm:name}}`. Other text in double braces, as Docker's `{{.State}}`, is left alone.
 
 use crate::{Bound, Invalid, Stored, invalid};
+use breakwater_evaluation::{Budget, Limits};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -62,12 +63,12 @@ pub fn visit_texts(value: &Value, visit: &mut impl FnMut(&str)) {
 /// Replaces placeholders. Use one for all values of a request, because it counts the inserted text.
 pub struct Substitution<'s> {
     stored: &'s Stored,
-    inserted_bytes: usize,
+    inserted: Budget,
 }
 
 impl<'s> Substitution<'s> {
     pub fn new(stored: &'s Stored) -> Substitution<'s> {
-        Substitution { stored, inserted_bytes: 0 }
+        Substitution { stored, inserted: Budget::new(Limits::bytes(INSERTED_BYTES_MAX)) }
     }
 
     /// Text that is only a placeholder takes the type of its value. A name that isn't in `bound` stays as it is.
@@ -84,8 +85,7 @@ impl<'s> Substitution<'s> {
     }
 
     pub fn charge(&mut self, bytes: usize) -> Result<(), Invalid> {
-        self.inserted_bytes += bytes;
-        if self.inserted_bytes > INSERTED_BYTES_MAX {
+        if self.inserted.reserve(bytes).is_err() {
             return invalid(format!("The parameters add more than {INSERTED_BYTES_MAX} bytes to the document."));
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The outputs that a step declares.
 
 use crate::{Invalid, Selector, boolean, integer, text};
+use breakwater_evaluation::Budget;
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +38,8 @@ impl Output {
     }
 
     /// Returns the output's value in a response. If nothing matches, a list is empty and other types have no value.
-    pub fn select(&self, response: &Value) -> Result<Option<Value>, Invalid> {
-        let Some(selected) = self.selector.select(response)? else {
+    pub fn select(&self, response: &Value, budget: &Budget) -> Result<Option<Value>, Invalid> {
+        let Some(selected) = self.selector.select(response, budget)? else {
             let is_list = matches!(self.output_type, OutputType::StringList | OutputType::MapList);
             return Ok(is_list.then(|| Value::Array(Vec::new())));
         };
@@ -71,7 +72,8 @@ mod tests {
 
     fn select(selector: &str, output_type: &str) -> Result<Option<Value>, Invalid> {
         let response = json!({"Size": 8, "Count": "2", "On": "True", "Groups": [{"Ids": [1, 2]}, {"Ids": [3]}]});
-        Output::parse(&json!({"Name": "Out", "Selector": selector, "Type": output_type}))?.select(&response)
+        Output::parse(&json!({"Name": "Out", "Selector": selector, "Type": output_type}))?
+            .select(&response, &Budget::default())
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::{Invalid, text};
 use breakwater_documents::{Bound, Stored};
+use breakwater_evaluation::{Budget, Limits};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -108,12 +109,12 @@ impl Environment {
     /// Replaces references in one pass. A reference that is a whole value keeps its type, and if it is a list within a
     /// list, its elements take its place. Fails if a reference has no value.
     pub fn expand(&self, value: &Value) -> Result<Value, Invalid> {
-        Expansion { environment: self, keeps_missing: false, bytes: 0 }.value(value)
+        Expansion::new(self, false).value(value)
     }
 
     /// Like [`Environment::expand`], but a reference without a value stays as it is.
     pub(crate) fn expand_present(&self, value: &Value) -> Result<Value, Invalid> {
-        Expansion { environment: self, keeps_missing: true, bytes: 0 }.value(value)
+        Expansion::new(self, true).value(value)
     }
 
     /// Returns the value of `step.Output`.
@@ -135,11 +136,15 @@ impl Environment {
 struct Expansion<'e> {
     environment: &'e Environment,
     keeps_missing: bool,
-    bytes: usize,
+    inserted: Budget,
 }
 
 impl Expansion<'_> {
-    fn value(&mut self, value: &Value) -> Result<Value, Invalid> {
+    fn new(environment: &Environment, keeps_missing: bool) -> Expansion<'_> {
+        Expansion { environment, keeps_missing, inserted: Budget::new(Limits::bytes(EXPANDED_BYTES_MAX)) }
+    }
+
+    fn value(&self, value: &Value) -> Result<Value, Invalid> {
         match value {
             Value::String(template) => match find(template).next() {
                 Some((range, reference)) if range == (0..template.len()) => self.look_up(template, reference),
@@ -160,7 +165,7 @@ impl Expansion<'_> {
         }
     }
 
-    fn text(&mut self, template: &str) -> Result<String, Invalid> {
+    fn text(&self, template: &str) -> Result<String, Invalid> {
         let (mut expanded, mut copied) = (String::new(), 0);
         for (range, reference) in find(template) {
             expanded += &template[copied..range.start];
@@ -170,7 +175,7 @@ impl Expansion<'_> {
         Ok(expanded + &template[copied..])
     }
 
-    fn look_up(&mut self, written: &str, reference: Reference<'_>) -> Result<Value, Invalid> {
+    fn look_up(&self, written: &str, reference: Reference<'_>) -> Result<Value, Invalid> {
         let Some(value) = self.environment.get(reference) else {
             return if self.keeps_missing {
                 Ok(written.into())
@@ -178,8 +183,7 @@ impl Expansion<'_> {
                 Err(Invalid(format!("{written} has no value.")))
             };
         };
-        self.bytes += value.to_string().len();
-        if self.bytes > EXPANDED_BYTES_MAX {
+        if self.inserted.reserve(value.to_string().len()).is_err() {
             return Err(Invalid(format!("The values of references exceed {EXPANDED_BYTES_MAX} bytes.")));
         }
         Ok(value)

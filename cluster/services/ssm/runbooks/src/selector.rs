@@ -1,17 +1,21 @@
 //! JSONPath selectors. AWS uses the dialect of Java's JsonPath library, which is rewritten to RFC 9535 here.
 
-use crate::{EXPANDED_BYTES_MAX, Invalid};
-use serde_json::Value;
-use serde_json_path::JsonPath;
+mod matching;
+mod syntax;
 
-// The parser's time grows exponentially with nesting, and the number of matches with descendant segments and unions.
+use crate::{EXPANDED_BYTES_MAX, Invalid};
+use breakwater_evaluation::Budget;
+use serde_json::Value;
+use syntax::Path;
+
+// The parser recurses with nesting, and the number of matches grows with descendant segments and unions.
 const BYTES_MAX: usize = 512;
 const NESTING_MAX: usize = 4;
 const MULTIPLIERS_MAX: usize = 3;
 
 #[derive(Clone, Debug)]
 pub struct Selector {
-    path: JsonPath,
+    path: Path,
     /// Whether it ends in `.length()`.
     counts: bool,
 }
@@ -25,14 +29,16 @@ impl Selector {
         let counted = written.strip_suffix(".length()").or_else(|| written.strip_suffix(".size()"));
         let standard = standardize(counted.unwrap_or(written))
             .ok_or_else(|| Invalid(format!("The selector {written} is too complex or calls a function.")))?;
-        let path = JsonPath::parse(&standard)
-            .map_err(|_| Invalid(format!("The selector {written} is not a valid JSONPath.")))?;
+        let path = Path::parse(&standard)
+            .ok_or_else(|| Invalid(format!("The selector {written} is not a valid JSONPath.")))?;
         Ok(Selector { path, counts: counted.is_some() })
     }
 
-    /// Returns the only match, or the list of several. Null counts as absent. Fails if the matches are too large.
-    pub fn select(&self, root: &Value) -> Result<Option<Value>, Invalid> {
-        let mut matches = self.path.query(root).all();
+    /// Returns the only match, or the list of several. Null counts as absent. Fails if the matches are too large, or
+    /// take too long to find.
+    pub fn select(&self, root: &Value, budget: &Budget) -> Result<Option<Value>, Invalid> {
+        let mut matches = matching::matches(&self.path, root, budget)
+            .map_err(|exceeded| Invalid(format!("The selector is too complex for this response: {exceeded}.")))?;
         matches.retain(|value| !value.is_null());
         let fits = |bytes: usize, value: &&Value| {
             Some(bytes + value.to_string().len()).filter(|sum| *sum <= EXPANDED_BYTES_MAX)
@@ -132,18 +138,42 @@ mod tests {
             ("$.", root.clone()),
             ("$", root.clone()),
         ] {
-            assert_eq!(Selector::parse(selector).unwrap().select(&root), Ok(Some(expected)), "{selector}");
+            assert_eq!(
+                Selector::parse(selector).unwrap().select(&root, &Budget::default()),
+                Ok(Some(expected)),
+                "{selector}"
+            );
         }
         for selector in ["$.None", "$.Items[2]", "$.Other.Id"] {
-            assert_eq!(Selector::parse(selector).unwrap().select(&root), Ok(None), "{selector}");
+            assert_eq!(Selector::parse(selector).unwrap().select(&root, &Budget::default()), Ok(None), "{selector}");
         }
+    }
+
+    #[test]
+    fn a_filter_that_reads_the_response_again_runs_out_of_steps() {
+        let root = json!({"Items": vec![json!({"a": {"b": 1, "c": 2}}); 100]});
+        let budget = Budget::new(breakwater_evaluation::Limits::steps(100_000));
+        let select = |selector| Selector::parse(selector).unwrap().select(&root, &budget);
+        assert_eq!(select("$.Items[0:2].*[?$.*.*.*[?$.*.*.*]]"), Ok(Some(json!([1, 2, 1, 2]))));
+        assert!(select("$.Items.*.*[?$.*.*.*[?$.*.*.*.none]]").unwrap_err().0.ends_with("it takes too many steps."));
     }
 
     #[test]
     fn invalid_and_costly_selectors_are_refused() {
         let long = "$.a".repeat(200);
-        for selector in ["$.a[", "$..", "$.a.max()", "$..*..*..*..*", "$[*,*,*][*,*,*]", "$[?@[?@[?@[?@[?@]]]]]", &long]
-        {
+        for selector in [
+            "$.a[",
+            "$..",
+            "$.a.max()",
+            "$[?@.* == 1]",
+            "$[?1]",
+            "$['a]",
+            "$[1-]",
+            "$..*..*..*..*",
+            "$[*,*,*][*,*,*]",
+            "$[?@[?@[?@[?@[?@]]]]]",
+            &long,
+        ] {
             assert!(Selector::parse(selector).is_err(), "{selector}");
         }
     }

@@ -1,5 +1,6 @@
 //! Properties of expansion, selectors and validation, on seeded random input.
 
+use breakwater_evaluation::Budget;
 use breakwater_runbooks::{Environment, Outcome, Runbook, Selector, choose, duration_ms};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
@@ -36,12 +37,13 @@ proptest! {
     fn a_path_of_names_selects_what_it_names(names in prop::collection::vec("[a-z0-9é:/\"'-]{1,6}", 1..5)) {
         let root = names.iter().rev().fold(json!("found"), |inner, name| json!({name: [inner]}));
         let selector = Selector::parse(&format!("$.{}[0]", names.join(".[0]."))).unwrap();
-        prop_assert_eq!(selector.select(&root), Ok(Some(json!("found"))));
+        prop_assert_eq!(selector.select(&root, &Budget::default()), Ok(Some(json!("found"))));
     }
 
     #[test]
     fn a_selector_selects_nothing_that_the_response_lacks(written in r#"[$.a0*?@()\[\]'"\\,:=é]{0,16}"#) {
-        if let Ok(Some(selected)) = Selector::parse(&written).and_then(|selector| selector.select(&json!({"a": "b"}))) {
+        let select = |selector: Selector| selector.select(&json!({"a": "b"}), &Budget::default());
+        if let Ok(Some(selected)) = Selector::parse(&written).and_then(select) {
             prop_assert!(selected.to_string().contains("\"b\""));
         }
     }

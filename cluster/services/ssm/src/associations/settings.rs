@@ -134,7 +134,7 @@ impl Settings {
         }
         // Values from Parameter Store are read with the role's permissions, which the caller may lack.
         if self.association_dispatch_assume_role.is_none() || document.stored_names(&given).is_empty() {
-            documents::bind(&ctx.clients.as_caller(call), &document, &given, invalid_parameters).await?;
+            documents::bind(&ctx.clients.as_caller(call), &call.scope, &document, &given, invalid_parameters).await?;
         }
         Ok(())
     }

@@ -64,7 +64,8 @@ impl Details {
         let keys = Keys::new(&call.scope, &execution.id);
         let definition = ctx.store().find::<Definition>(call, keys.definition()).await?;
         let definition = definition.ok_or_else(|| (EXECUTION.not_found)(id))?.record;
-        let (document, runbook) = definition.parse().map_err(AwsError::internal)?;
+        let parsed = evaluate(&super::RUNBOOK, &call.scope, definition.parser()).await?;
+        let (document, runbook) = parsed.map_err(AwsError::internal)?;
         let mut steps = keys.steps(ctx, STEPS_MAX).await?;
         let started: BTreeSet<&str> = steps.iter().map(|step| step.name.as_str()).collect();
         let pending: Vec<&String> = match execution.fan_out {

@@ -12,10 +12,10 @@
 use crate::nodes::Target;
 use crate::prelude::*;
 use crate::rate_control::RateControl;
-use breakwater_documents::{Document, Format, Given, Stored};
+use breakwater_documents::{Document, Format, Given, Invalid, Stored};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Op, RangeRequest};
-use breakwater_resources::{Client, Record, RoleRequest, StoredCaller, Tagged, Tags, Versioned};
+use breakwater_resources::{Budget, Client, Record, RoleRequest, StoredCaller, Tagged, Tags, Versioned};
 use breakwater_runbooks::Runbook;
 use breakwater_types::AccountId;
 use serde::de::DeserializeOwned;
@@ -164,10 +164,15 @@ pub struct Child {
 }
 
 impl Definition {
-    pub fn parse(&self) -> Result<(Document, Runbook), String> {
-        let document = Document::parse(&self.content, self.format).map_err(|e| e.0)?;
-        let runbook = Runbook::parse(&document.body).map_err(|e| e.0)?;
-        Ok((document, runbook))
+    /// Returns the work of parsing it, for an evaluation.
+    pub fn parser(&self) -> impl FnOnce(&Budget) -> Result<(Document, Runbook), Invalid> + Clone + use<> {
+        let content = self.content.clone();
+        let format = self.format;
+        move |_| {
+            let document = Document::parse(&content, format)?;
+            let runbook = Runbook::parse(&document.body)?;
+            Ok((document, runbook))
+        }
     }
 
     pub async fn client(&self, ctx: &Context, keys: &Keys) -> Result<Client, AwsError> {

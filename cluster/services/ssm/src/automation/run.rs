@@ -3,9 +3,9 @@
 use super::record::{Cursor, Definition, Execution, Expiry, Keys, Status, StopType, deadline, expiry_prefix, find};
 use super::{steps, targets};
 use crate::prelude::*;
-use breakwater_documents::Given;
+use breakwater_documents::{Given, Invalid};
 use breakwater_meta::{Compare, MetaError, Mirror, Op, Txn};
-use breakwater_resources::{TaskError, Versioned};
+use breakwater_resources::{Budget, TaskError, Versioned};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -14,6 +14,7 @@ use uuid::Uuid;
 /// Together they outlast an election, so that a worker can store the result of a call that it has made.
 const STORE_ATTEMPTS: usize = 40;
 const STORE_RETRY_DELAY: Duration = Duration::from_millis(250);
+const THROTTLED_RETRY_DELAY: Duration = Duration::from_secs(1);
 const LEADERSHIP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a worker exits before its execution has ended. The leader then starts another.
@@ -91,6 +92,21 @@ impl Run {
 
     pub fn now_unix_ms(&self) -> i64 {
         self.ctx.clock.unix_ms()
+    }
+
+    /// Runs a part of the runbook on the pool of evaluations. An execution has time to wait for a full queue.
+    pub async fn evaluate<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Budget) -> Result<T, Invalid> + Clone + Send + 'static,
+    ) -> Result<T, Invalid> {
+        loop {
+            let attempt = work.clone();
+            match evaluate(&super::RUNBOOK, &self.keys.scope, attempt).await {
+                Ok(result) => return result,
+                Err(e) if e.code == "ThrottlingException" => sleep(THROTTLED_RETRY_DELAY).await,
+                Err(e) => return Err(Invalid(e.message.into_owned())),
+            }
+        }
     }
 
     /// Holds while no other worker has written.

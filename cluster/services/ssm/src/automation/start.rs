@@ -1,6 +1,6 @@
 //! StartAutomationExecution.
 
-use super::record::{ACTIVE_PREFIX, Definition, EXECUTION, Execution, FanOut, Keys};
+use super::record::{ACTIVE_PREFIX, Child, Definition, EXECUTION, Execution, FanOut, Keys};
 use super::{steps, targets};
 use crate::context::RESOURCE_TAG;
 use crate::documents::{self, DOCUMENT, DocumentRecord, Resolved};
@@ -8,7 +8,7 @@ use crate::nodes::Target;
 use crate::prelude::*;
 use crate::rate_control::RateControl;
 use breakwater_aws::{About, Decisions};
-use breakwater_documents::Given;
+use breakwater_documents::{Document, Given};
 use breakwater_meta::{Compare, Op};
 use breakwater_resources::{Tagged, Tags, request_tags, resource_tags};
 use breakwater_runbooks::{Environment, Runbook, text};
@@ -128,25 +128,18 @@ async fn define(
     resolved: &Resolved,
     keys: &Keys,
 ) -> Result<Definition, AwsError> {
-    let runbook = Runbook::parse(&resolved.document.body).map_err(|e| invalid_parameters(e.0))?;
     let children = request.fan_out().map(|fan_out| targets::resolve(ctx, &call.scope, &fan_out)).transpose()?;
     let children = children.unwrap_or_default();
-    let with =
-        |overrides: &Given| -> Given { request.parameters.clone().into_iter().chain(overrides.clone()).collect() };
-    let first = children.first().map_or_else(|| request.parameters.clone(), |child| with(&child.given));
+    let first = with_overrides(&request.parameters, children.first());
     let client = ctx.clients.as_caller(call);
-    let (parameters, stored) = documents::bind(&client, &resolved.document, &first, invalid_parameters).await?;
+    let (parameters, stored) =
+        documents::bind(&client, &call.scope, &resolved.document, &first, invalid_parameters).await?;
     let globals = steps::globals(&call.scope, &keys.id, ctx.clock.unix_ms());
-    let mut environment = Environment { parameters, stored, globals, ..Environment::default() };
-    let role_arn = role_arn(&runbook, &environment)?;
-    for child in children.iter().skip(1) {
-        let bound = resolved.document.bind(&with(&child.given), &environment.stored);
-        environment.parameters = bound.map_err(|e| invalid_parameters(e.0))?;
-        if self::role_arn(&runbook, &environment)? != role_arn {
-            return Err(invalid_parameters("All targets must have the same assumeRole.".to_owned()));
-        }
-        tokio::task::yield_now().await;
-    }
+    let environment = Environment { parameters, stored: stored.clone(), globals, ..Environment::default() };
+    let document = resolved.document.clone();
+    let given = request.parameters.clone();
+    let check = move |_: &_| common_role(&document, environment, &given, &children).map(|role| (role, children));
+    let (role_arn, children) = evaluate(&super::RUNBOOK, &call.scope, check).await??;
     if let Some(role_arn) = &role_arn {
         let conditions = &|keys: &mut ConditionKeys| {
             keys.set("iam:PassedToService", "ssm.amazonaws.com");
@@ -158,7 +151,7 @@ async fn define(
         content: resolved.content.clone(),
         format: resolved.format,
         given: request.parameters.clone(),
-        stored: environment.stored,
+        stored,
         caller: (&*call.principal).into(),
         role_arn,
         children,
@@ -169,6 +162,29 @@ async fn define(
         }
         result => result.map(|_| definition),
     }
+}
+
+fn with_overrides(given: &Given, child: Option<&Child>) -> Given {
+    given.clone().into_iter().chain(child.into_iter().flat_map(|child| child.given.clone())).collect()
+}
+
+/// Returns the role of all targets. The environment has the parameters of the first, and the others are checked here.
+fn common_role(
+    document: &Document,
+    mut environment: Environment,
+    given: &Given,
+    children: &[Child],
+) -> Result<Option<String>, AwsError> {
+    let runbook = Runbook::parse(&document.body).map_err(|e| invalid_parameters(e.0))?;
+    let first = role_arn(&runbook, &environment)?;
+    for child in children.iter().skip(1) {
+        let bound = document.bind(&with_overrides(given, Some(child)), &environment.stored);
+        environment.parameters = bound.map_err(|e| invalid_parameters(e.0))?;
+        if role_arn(&runbook, &environment)? != first {
+            return Err(invalid_parameters("All targets must have the same assumeRole.".to_owned()));
+        }
+    }
+    Ok(first)
 }
 
 /// An empty `assumeRole` means the caller's own permissions.

@@ -20,18 +20,23 @@ const HISTORY_BYTES_MAX: usize = 16 << 20;
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
 pub async fn run_steps(run: &mut Run) -> Result<(), Exit> {
-    let parsed = run.definition.parse().and_then(|(document, runbook)| {
-        Ok((document.bind(&run.definition.given, &run.definition.stored).map_err(|e| e.0)?, runbook))
+    let parse = run.definition.parser();
+    let given = run.definition.given.clone();
+    let stored = run.definition.stored.clone();
+    let parsed = run.evaluate(move |budget| {
+        let (document, runbook) = parse(budget)?;
+        let parameters = document.bind(&given, &stored)?;
+        Ok((Environment { parameters, stored, ..Environment::default() }, runbook))
     });
-    let (parameters, runbook) = match parsed {
-        Ok(parsed) => parsed,
-        Err(message) => return run.fail(message).await,
+    // Evaluations share the environment only while they run, so changing it makes no copy.
+    let (mut environment, runbook) = match parsed.await {
+        Ok((environment, runbook)) => (Arc::new(environment), runbook),
+        Err(e) => return run.fail(e.0).await,
     };
-    let mut environment = Environment { parameters, stored: run.definition.stored.clone(), ..Environment::default() };
     let mut resumed = None;
     for record in run.keys.steps(&run.ctx, STEPS_MAX).await? {
         if record.status.has_ended() {
-            environment.outputs.insert(record.name, record.outputs.0);
+            Arc::make_mut(&mut environment).outputs.insert(record.name, record.outputs.0);
         } else {
             resumed = Some(record);
         }
@@ -51,7 +56,7 @@ pub async fn run_steps(run: &mut Run) -> Result<(), Exit> {
                 return run.fail(format!("The steps' inputs and outputs exceed {HISTORY_BYTES_MAX} bytes.")).await;
             }
             None => {
-                environment.globals = globals(&run.keys.scope, &run.keys.id, run.now_unix_ms());
+                Arc::make_mut(&mut environment).globals = globals(&run.keys.scope, &run.keys.id, run.now_unix_ms());
                 begin(run, step, &environment).await?
             }
         };
@@ -61,7 +66,7 @@ pub async fn run_steps(run: &mut Run) -> Result<(), Exit> {
         };
         run.cursor.position = runbook.next_step(position, outcome);
         end(run, step, &mut record).await?;
-        environment.outputs.insert(record.name, record.outputs.0);
+        Arc::make_mut(&mut environment).outputs.insert(record.name, record.outputs.0);
     }
     let outputs = runbook.outputs.iter().filter_map(|name| Some((name.clone(), texts(environment.output(name)?))));
     let outputs: Given = outputs.collect();
@@ -84,7 +89,7 @@ pub fn globals(scope: &Scope, execution_id: &str, unix_ms: i64) -> Globals {
 }
 
 /// Stores the step's start and inputs. If these can't be expanded, it returns a failed step that isn't stored yet.
-async fn begin(run: &mut Run, step: &Step, environment: &Environment) -> Result<StepExecution, Exit> {
+async fn begin(run: &mut Run, step: &Step, environment: &Arc<Environment>) -> Result<StepExecution, Exit> {
     let (now, number) = (run.now_unix_ms(), run.cursor.steps_started);
     let status =
         if matches!(step.action, Action::Approve | Action::Pause) { Status::Waiting } else { Status::InProgress };
@@ -99,7 +104,12 @@ async fn begin(run: &mut Run, step: &Step, environment: &Environment) -> Result<
         ..StepExecution::default()
     };
     run.cursor.steps_started += 1;
-    let record = match step.inputs(environment) {
+    let expand = {
+        let step = step.clone();
+        let environment = environment.clone();
+        move |_: &_| step.inputs(&environment)
+    };
+    let record = match run.evaluate(expand).await {
         Ok(inputs) => StepExecution { inputs: JsonMap(inputs), ..record },
         Err(e) => return Ok(StepExecution { status: Status::Failed, failure_message: Some(e.0), ..record }),
     };

@@ -198,8 +198,10 @@ async fn steps(ctx: &Context, call: &Call, request: &Request) -> Result<Vec<Step
     check_document(request, &resolved)?;
     let invalid = |message: String| AwsError::client("InvalidParameters", message);
     let client = ctx.clients.as_caller(call);
-    let (bound, stored) = documents::bind(&client, &resolved.document, &request.parameters, invalid).await?;
-    let steps = resolved.document.command_steps(&bound, &stored).map_err(|error| invalid(error.0))?;
+    let (bound, stored) =
+        documents::bind(&client, &call.scope, &resolved.document, &request.parameters, invalid).await?;
+    let expand = move |_: &_| resolved.document.command_steps(&bound, &stored);
+    let steps = evaluate(&documents::EVALUATOR, &call.scope, expand).await?.map_err(|error| invalid(error.0))?;
     if steps.len() > output::STEPS_MAX {
         return Err(AwsError::client("InvalidDocument", format!("A command has at most {} steps.", output::STEPS_MAX)));
     }

@@ -42,6 +42,17 @@ pub struct NewVersion {
 }
 
 impl NewVersion {
+    /// Runs [`NewVersion::check`] for a user's content.
+    pub async fn read(
+        scope: &Scope,
+        content: String,
+        format: Format,
+        document_type: &str,
+    ) -> Result<NewVersion, AwsError> {
+        let document_type = document_type.to_owned();
+        evaluate(&super::EVALUATOR, scope, move |_| NewVersion::check(content, format, &document_type)).await?
+    }
+
     pub fn check(content: String, format: Format, document_type: &str) -> Result<NewVersion, AwsError> {
         let schema_versions: &[&str] = match document_type {
             "Command" => &["1.2", "2.0", "2.2"],

@@ -13,7 +13,7 @@ pub use record::{DOCUMENT, DocumentRecord, locate};
 use crate::prelude::*;
 use breakwater_documents::{Bound, Document, Format, Given, Stored};
 use breakwater_meta::records::from_stored;
-use breakwater_resources::{Api, Client, Paging};
+use breakwater_resources::{Api, Client, Evaluator, Paging};
 use record::{VersionRecord, invalid_version, parse_name};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -23,6 +23,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// GetParameters takes this many names.
 const NAMES_PER_CALL: usize = 10;
 const STORED_NAMES_MAX: usize = 100;
+/// Reads a document, or checks and inserts its parameters.
+pub const EVALUATOR: Evaluator = Evaluator::new("ssm.document");
 
 pub const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<write::CreateDocument>().refuses(&["Attachments", "Requires"], API.invalid),
@@ -94,7 +96,7 @@ pub async fn resolve(ctx: &Context, scope: &Scope, name: &str, version: Option<&
         name: record.name_for(scope),
         version: number.to_string(),
         document_type: record.document_type,
-        document: version.parse()?,
+        document: version.load(scope).await?,
         content: version.content,
         format: version.summary.format,
         hash: version.hash,
@@ -105,6 +107,7 @@ pub async fn resolve(ctx: &Context, scope: &Scope, name: &str, version: Option<&
 /// `invalid` is the operation's error for wrong parameters.
 pub async fn bind(
     client: &Client,
+    scope: &Scope,
     document: &Document,
     given: &Given,
     invalid: fn(String) -> AwsError,
@@ -139,5 +142,8 @@ pub async fn bind(
             }
         }
     }
-    Ok((document.bind(given, &stored).map_err(|e| invalid(e.0))?, stored))
+    let document = document.clone();
+    let given = given.clone();
+    let bind = move |_: &_| Ok((document.bind(&given, &stored).map_err(|e| invalid(e.0))?, stored));
+    evaluate(&EVALUATOR, scope, bind).await?
 }

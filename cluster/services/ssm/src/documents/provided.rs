@@ -74,10 +74,10 @@ pub fn is_reserved(name: &str) -> bool {
 mod tests {
     use super::*;
     use breakwater_commands_contract::orders::Action;
-    use breakwater_documents::{Invalid, Stored};
+    use breakwater_documents::{Document, Invalid, Stored};
 
     fn action(name: &str, given: &[(&str, &str)]) -> Result<Action, Invalid> {
-        let document = find(name).unwrap().1.parse().unwrap();
+        let document = Document::parse(&find(name).unwrap().1.content, Format::Yaml).unwrap();
         let given = given.iter().map(|(name, value)| ((*name).to_owned(), vec![(*value).to_owned()])).collect();
         let bound = document.bind(&given, &Stored::new())?;
         Ok(document.command_steps(&bound, &Stored::new())?.remove(0).action)

@@ -84,7 +84,7 @@ impl ResourceOperation for DescribeDocument {
         let number =
             record.select(&scope.account, request.document_version.as_deref(), request.version_name.as_deref())?;
         let version = find_version(ctx, scope, &record, number).await?;
-        Ok(json!({"Document": describe(scope, &record, &version, &version.parse()?)}))
+        Ok(json!({"Document": describe(scope, &record, &version, &version.load(scope).await?)}))
     }
 }
 
@@ -112,7 +112,12 @@ impl ResourceOperation for GetDocument {
         let number =
             record.select(&scope.account, request.document_version.as_deref(), request.version_name.as_deref())?;
         let version = find_version(ctx, scope, &record, number).await?;
-        let content = if format == version.summary.format { version.content } else { version.parse()?.to_text(format) };
+        let content = if format == version.summary.format {
+            version.content
+        } else {
+            let document = version.load(scope).await?;
+            evaluate(&super::EVALUATOR, scope, move |_| document.to_text(format)).await?
+        };
         let members = json!({
             "Content": content,
             "DocumentFormat": format_name(format),

@@ -98,8 +98,12 @@ pub struct VersionRecord {
 }
 
 impl VersionRecord {
-    pub fn parse(&self) -> Result<Document, AwsError> {
-        Document::parse(&self.content, self.summary.format).map_err(AwsError::internal)
+    pub async fn load(&self, scope: &Scope) -> Result<Document, AwsError> {
+        let content = self.content.clone();
+        let format = self.summary.format;
+        breakwater_resources::evaluate(&super::EVALUATOR, scope, move |_| Document::parse(&content, format))
+            .await?
+            .map_err(AwsError::internal)
     }
 }
 

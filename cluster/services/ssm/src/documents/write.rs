@@ -51,7 +51,8 @@ impl ResourceOperation for CreateDocument {
             return Err(AwsError::validation("Session Manager's preferences are not supported in this Region."));
         }
         let document_type = request.document_type.as_deref().unwrap_or("Command");
-        let new = NewVersion::check(request.content, parse_format(request.document_format.as_deref())?, document_type)?;
+        let format = parse_format(request.document_format.as_deref())?;
+        let new = NewVersion::read(scope, request.content, format, document_type).await?;
         let labels =
             Labels { name: request.version_name, display_name: request.display_name, target_type: request.target_type };
         let version = new.record(1, ctx.clock.unix_ms(), labels);
@@ -107,7 +108,7 @@ impl ResourceOperation for UpdateDocument {
             if base != record.latest() {
                 return Err(AwsError::client("InvalidDocumentVersion", "Only the latest version can be updated."));
             }
-            let new = NewVersion::check(request.content.clone(), format, &record.document_type)?;
+            let new = NewVersion::read(scope, request.content.clone(), format, &record.document_type).await?;
             let latest = find_version(ctx, scope, record, base).await?;
             let previous = latest.summary;
             let labels = Labels {

@@ -7,8 +7,8 @@ use crate::context::RESOURCE_TAG;
 use crate::prelude::*;
 use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op};
-use breakwater_patterns::{Budget, Pattern};
-use breakwater_resources::{request_tags, resource_tags, tagging};
+use breakwater_patterns::Pattern;
+use breakwater_resources::{Budget, Evaluator, request_tags, resource_tags, tagging};
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
@@ -19,6 +19,7 @@ const LEVELS_MAX: usize = 15;
 const STANDARD_MAX: usize = 4_096;
 const ADVANCED_MAX: usize = 8_192;
 const DEFAULT_KEY: &str = "alias/aws/ssm";
+const ALLOWED_PATTERN: Evaluator = Evaluator::new("ssm.allowed_pattern");
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -104,7 +105,7 @@ fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
 
 /// Checks a value against an AllowedPattern, which has Java's syntax. The matcher's work is bounded.
 pub fn must_match(pattern: &str, value: &str) -> Result<(), AwsError> {
-    let budget = &mut Budget::default();
+    let budget = &Budget::default();
     let matches =
         Pattern::new(pattern, budget).and_then(|compiled| compiled.is_found_in(value, budget)).map_err(|e| {
             let message = format!("The allowed pattern is not a valid regular expression: {e}");
@@ -156,7 +157,7 @@ impl Operation for PutParameter {
             ));
         }
         request.policies.as_deref().map(expiration).transpose()?;
-        request.allowed_pattern.as_deref().map_or(Ok(()), |pattern| must_match(pattern, &request.value))
+        Ok(())
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
@@ -191,6 +192,10 @@ impl Operation for PutParameter {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (scope, name) = (&*call.scope, &request.name);
+        if let Some(pattern) = request.allowed_pattern.clone() {
+            let value = request.value.clone();
+            evaluate(&ALLOWED_PATTERN, scope, move |_| must_match(&pattern, &value)).await??;
+        }
         let existing = &request.existing;
         let kind = match (&request.r#type, existing) {
             (Some(kind), _) => kind.clone(),

@@ -4,6 +4,7 @@ use crate::automation::api::{ApiCall, Repetition};
 use crate::automation::attempt::{Attempt, Backoff, CALL_INTERVAL_MAX, Interrupt, fail};
 use crate::prelude::*;
 use breakwater_runbooks::{Selector, text, texts};
+use std::collections::HashSet;
 
 const PROPERTY_INPUTS: &[&str] = &["PropertySelector", "DesiredValues"];
 
@@ -26,36 +27,44 @@ pub async fn execute(attempt: &mut Attempt<'_>) -> Result<Value, Interrupt> {
 
 struct Property {
     selector: Selector,
-    desired: Vec<String>,
+    desired: HashSet<String>,
 }
 
 impl Property {
     fn of(attempt: &Attempt<'_>) -> Result<Property, Interrupt> {
         let selector = Selector::parse(&text(&attempt.input("PropertySelector")))?;
-        Ok(Property { selector, desired: texts(&attempt.input("DesiredValues")) })
+        Ok(Property { selector, desired: HashSet::from_iter(texts(&attempt.input("DesiredValues"))) })
+    }
+
+    async fn select(&self, attempt: &Attempt<'_>, response: Value) -> Result<Option<Value>, Interrupt> {
+        let selector = self.selector.clone();
+        let response = Arc::new(response);
+        Ok(attempt.run.evaluate(move |budget| selector.select(&response, budget)).await?)
     }
 
     /// If several values are selected, each must be desired. Runbooks write booleans as `True` or `true`.
-    fn is_desired(&self, response: &Value) -> Result<bool, Interrupt> {
-        let is_desired = |value: &Value| {
-            let actual = text(value);
-            self.desired.iter().any(|one| *one == actual || value.is_boolean() && one.eq_ignore_ascii_case(&actual))
+    fn is_desired(&self, selected: Option<&Value>) -> bool {
+        let [allows_false, allows_true] =
+            ["false", "true"].map(|word| self.desired.iter().any(|one| one.eq_ignore_ascii_case(word)));
+        let is_desired = |value: &Value| match value {
+            Value::Bool(false) => allows_false,
+            Value::Bool(true) => allows_true,
+            _ => self.desired.contains(&text(value)),
         };
-        Ok(self.selector.select(response)?.is_some_and(|selected| {
-            is_desired(&selected)
-                || selected.as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_desired))
-        }))
+        selected.is_some_and(|selected| {
+            is_desired(selected) || selected.as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_desired))
+        })
     }
 }
 
 pub async fn assert_property(attempt: &mut Attempt<'_>) -> Result<(), Interrupt> {
     let (call, property) = (prepare(attempt, PROPERTY_INPUTS)?, Property::of(attempt)?);
     let response = attempt.send(&call).await?.map_err(|e| call.failure(&e))?;
-    if property.is_desired(&response)? {
+    let selected = property.select(attempt, response.clone()).await?;
+    if property.is_desired(selected.as_ref()) {
         return Ok(());
     }
-    let selected = property.selector.select(&response)?;
-    if selected != property.selector.select(&call.without_secrets(response))? {
+    if selected != property.select(attempt, call.without_secrets(response)).await? {
         return fail("The property is not among the desired values. It is not shown, because it may be a secret.");
     }
     let actual = selected.map_or_else(|| "missing".to_owned(), |value| value.to_string());
@@ -69,11 +78,15 @@ pub async fn wait_for_property(attempt: &mut Attempt<'_>) -> Result<(), Interrup
     }
     let mut backoff = Backoff::up_to(CALL_INTERVAL_MAX);
     loop {
-        match attempt.send(&call).await? {
-            Ok(response) if property.is_desired(&response)? => return Ok(()),
-            Err(e) if !is_absence(&e) => return Err(call.failure(&e)),
-            _ => attempt.back_off(&mut backoff).await?,
+        let selected = match attempt.send(&call).await? {
+            Ok(response) => property.select(attempt, response).await?,
+            Err(e) if is_absence(&e) => None,
+            Err(e) => return Err(call.failure(&e)),
+        };
+        if property.is_desired(selected.as_ref()) {
+            return Ok(());
         }
+        attempt.back_off(&mut backoff).await?;
     }
 }
 

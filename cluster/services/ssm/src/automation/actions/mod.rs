@@ -10,7 +10,8 @@ mod run_command;
 use super::api::parse_time;
 use super::attempt::{Attempt, Interrupt, fail};
 use crate::prelude::*;
-use breakwater_runbooks::{Action, Outcome, Runbook, choose, duration_ms, text};
+use breakwater_resources::Exceeded;
+use breakwater_runbooks::{Action, Invalid, Outcome, Output, Runbook, choose, duration_ms, text};
 
 /// As at AWS, just under seven days.
 const SLEEP_MS_MAX: i64 = 604_799_000;
@@ -33,14 +34,32 @@ pub async fn perform(attempt: &mut Attempt<'_>, runbook: &Runbook) -> Result<Out
         Action::Sleep => sleep(attempt).await?,
         Action::WaitForAwsResourceProperty => Box::pin(any_api::wait_for_property(attempt)).await?,
     }
+    if attempt.step.outputs.is_empty() {
+        return Ok(Outcome::Succeeded);
+    }
     // Without a response, declared outputs select from the action's own outputs.
-    let response = response.unwrap_or_else(|| Value::Object(attempt.record.outputs.0.clone()));
-    for output in &attempt.step.outputs {
-        if let Some(value) = output.select(&response)? {
+    let response = Arc::new(response.unwrap_or_else(|| Value::Object(attempt.record.outputs.0.clone())));
+    let outputs = attempt.step.outputs.clone();
+    // The outputs before one that fails are retained.
+    let selected = attempt.run.evaluate(move |budget| {
+        let select = |output: &Output| {
+            let value = output.select(&response, budget)?;
+            value.iter().try_for_each(|value| budget.reserve_copy(value)).map_err(too_large)?;
+            Ok(value)
+        };
+        Ok(outputs.iter().map(select).collect::<Vec<Result<_, Invalid>>>())
+    });
+    let selected = selected.await?;
+    for (output, value) in attempt.step.outputs.iter().zip(selected) {
+        if let Some(value) = value? {
             attempt.set_output(&output.name, value)?;
         }
     }
     Ok(Outcome::Succeeded)
+}
+
+fn too_large(exceeded: Exceeded) -> Invalid {
+    Invalid(format!("The step's outputs can't be selected: {exceeded}."))
 }
 
 fn branch(attempt: &Attempt<'_>, runbook: &Runbook) -> Result<Outcome, Interrupt> {
