@@ -43,3 +43,18 @@ def test_queries_see_the_current_items_page_by_page(recording):
     assert [json.loads(row) for row in response["Results"]] == [{"resourceType": BUCKET, "COUNT(*)": 4}]
     assert outcome(config.select_resource_config, Expression="SELECT a FROM b") == "InvalidExpressionException"
     assert outcome(config.select_resource_config, Expression=shop, NextToken="?") == "InvalidNextTokenException"
+
+
+def test_a_query_that_expands_to_too_many_bytes_is_refused(recording):
+    bucket = name("tagged")
+    recording.s3.create_bucket(Bucket=bucket)
+    tags = [{"Key": f"key-{n}", "Value": f"value-{n}"} for n in range(40)]
+    recording.s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": tags})
+    recording.start()
+    select = recording.config.select_resource_config
+    until(lambda: select(Expression="SELECT resourceId WHERE tags.key = 'key-39'")["Results"], bool, TIMEOUT_S)
+
+    grouped = "SELECT COUNT(*) GROUP BY tags.key,tags.value"
+    assert outcome(select, Expression=grouped) == "OK"
+    with pytest.raises(recording.config.exceptions.InvalidExpressionException, match="too many bytes"):
+        select(Expression=grouped + ",configuration" * 200)

@@ -1,7 +1,8 @@
 //! Fuzzes AWS Config's languages: Guard policies and advanced queries.
 
 use breakwater_config_queries::{Query, Results};
-use breakwater_guard_language::{Policy, Status};
+use breakwater_evaluation::Budget;
+use breakwater_guard_language::{LIMITS, Policy, Status};
 use serde_json::{Value, json};
 
 fn item(size: u32) -> Value {
@@ -16,7 +17,9 @@ fn item(size: u32) -> Value {
 /// A policy reports failures exactly if it fails.
 pub(crate) fn guard(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
-    let Ok(report) = Policy::parse(text).and_then(|policy| policy.evaluate(&item(8))) else { return };
+    let Ok(report) = Policy::parse(text).and_then(|policy| policy.evaluate(&item(8), &Budget::new(LIMITS))) else {
+        return;
+    };
     assert_eq!(report.status == Status::Fail, !report.failures.is_empty());
 }
 
@@ -24,9 +27,10 @@ pub(crate) fn guard(data: &[u8]) {
 pub(crate) fn select(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let Ok(query) = Query::parse(text) else { return };
-    let mut results = Results::new(&query);
+    let budget = Budget::default();
+    let mut results = Results::new(&query, &budget);
     for document in [item(8), item(100), json!({"configuration": "none", "tags": {"key": 1}})] {
-        results.add(&document);
+        let Ok(()) = results.add(&document) else { return };
     }
-    assert!(results.into_rows().iter().all(Value::is_object));
+    assert!(results.into_rows().iter().flatten().all(|row| row.starts_with('{')));
 }

@@ -8,17 +8,38 @@ use crate::proactive;
 use crate::record::{Compliance, Item, Rule, Status};
 use crate::resource_types::ACCOUNT_TYPE;
 use breakwater_guard_language::{self as guard, Policy};
+use breakwater_resources::Budget;
 use breakwater_types::Scope;
 use std::collections::HashSet;
+use std::sync::OnceLock;
 
 const ANNOTATION_CHARS_MAX: usize = 256;
 /// Begins the annotation of a resource on which a Guard policy failed to run.
 pub const POLICY_ERROR: &str = "The policy can't be evaluated: ";
+/// Parses a Guard policy, or evaluates it on one resource.
+pub const GUARD: breakwater_resources::Evaluator =
+    breakwater_resources::Evaluator::new("config.guard").with_limits(guard::LIMITS);
+
+/// It is parsed by its first evaluation, because its patterns may take long to compile.
+struct LazyPolicy {
+    text: String,
+    parsed: OnceLock<Policy>,
+}
+
+impl LazyPolicy {
+    fn evaluate(&self, document: &Value, budget: &Budget) -> Result<guard::Report, guard::GuardError> {
+        let policy = match self.parsed.get() {
+            Some(policy) => policy,
+            None => Policy::parse(&self.text).map(|policy| self.parsed.get_or_init(|| policy))?,
+        };
+        policy.evaluate(document, budget)
+    }
+}
 
 enum Source {
     Managed(&'static ManagedRule),
     /// With the words of its text, as [`normalized`] returns them.
-    Policy(Policy, HashSet<String>),
+    Policy(LazyPolicy, HashSet<String>),
 }
 
 pub struct Evaluator {
@@ -50,7 +71,7 @@ impl Evaluator {
         let source = match definition["Source"]["Owner"].as_str()? {
             "CUSTOM_POLICY" => {
                 let text = definition["Source"]["CustomPolicyDetails"]["PolicyText"].as_str()?;
-                Source::Policy(Policy::parse(text).ok()?, words(text))
+                Source::Policy(LazyPolicy { text: text.to_owned(), parsed: OnceLock::new() }, words(text))
             }
             _ => Source::Managed(managed_rules::find(definition["Source"]["SourceIdentifier"].as_str()?)?),
         };
@@ -97,17 +118,30 @@ impl Evaluator {
     }
 
     /// Returns the compliance and its annotation, or None if the rule doesn't apply to the resource.
-    pub fn evaluate(&self, account: &Scope, item: &Item, now_unix_ms: i64) -> Option<(Compliance, String)> {
-        self.evaluate_proposed(account, item, &Value::Null, now_unix_ms)
+    /// A Guard policy also finds CloudFormation's `properties` of a proposed resource in the configuration.
+    pub async fn evaluate(
+        self: &Arc<Self>,
+        account: &Scope,
+        item: &Item,
+        properties: &Value,
+        now_unix_ms: i64,
+    ) -> Result<Option<(Compliance, String)>, AwsError> {
+        if let Some(outcome) = GUARD.try_inline(|budget| self.outcome(account, item, properties, now_unix_ms, budget)) {
+            return Ok(outcome);
+        }
+        let rule = self.clone();
+        let subject = (account.clone(), item.clone(), properties.clone());
+        let work = move |budget: &Budget| rule.outcome(&subject.0, &subject.1, &subject.2, now_unix_ms, budget);
+        breakwater_resources::evaluate(&GUARD, account, work).await
     }
 
-    /// Like [`Evaluator::evaluate`]. A Guard policy also finds CloudFormation's properties in the configuration.
-    pub fn evaluate_proposed(
+    fn outcome(
         &self,
         account: &Scope,
         item: &Item,
         properties: &Value,
         now_unix_ms: i64,
+        budget: &Budget,
     ) -> Option<(Compliance, String)> {
         if item.status == Status::Deleted || !self.is_in_scope(item) {
             return None;
@@ -127,7 +161,7 @@ impl Evaluator {
         {
             configuration.extend(properties.clone());
         }
-        match policy.evaluate(&document) {
+        match policy.evaluate(&document, budget) {
             Ok(report) => match report.status {
                 guard::Status::Pass => Some((Compliance::Compliant, String::new())),
                 guard::Status::Fail => Some((Compliance::NonCompliant, truncated(&report.failures.join("; ")))),
@@ -176,7 +210,8 @@ mod tests {
             relationships: Vec::new(),
             causes: Vec::new(),
         };
-        evaluator.evaluate(&Scope::new("123456789012".parse().unwrap(), "us-east-1".parse().unwrap()), &bucket, 0)
+        let scope = Scope::new("123456789012".parse().unwrap(), "us-east-1".parse().unwrap());
+        evaluator.outcome(&scope, &bucket, &Value::Null, 0, &Budget::new(guard::LIMITS))
     }
 
     #[test]

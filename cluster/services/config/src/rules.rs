@@ -51,7 +51,7 @@ impl ResourceOperation for PutConfigRule {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Result<Value, AwsError> {
         let definition = &request.config_rule;
-        validate(definition)?;
+        validate(call, definition).await?;
         if ctx.formats.active() < RECOVERY && !validation::is_original(definition) {
             return Err(invalid("This rule is available once all nodes of the Region are upgraded."));
         }

@@ -3,20 +3,20 @@
 use crate::GuardError;
 use crate::data::Data;
 use crate::syntax::Comparison;
+use breakwater_evaluation::Budget;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-const STEPS_MAX: usize = 2_000_000;
 /// Comparing this many bytes of text counts as one step.
 const BYTES_PER_STEP: usize = 32;
 
 pub type Evaluated<T> = Result<T, GuardError>;
 
-/// The work that one evaluation has done so far.
-#[derive(Default)]
-pub struct Work {
-    steps: usize,
-    patterns: breakwater_patterns::Budget,
+/// The work that one evaluation may still do.
+pub struct Work<'b> {
+    pub budget: &'b Budget,
+    /// A step of a pattern is far smaller than one of a policy.
+    pub patterns: Budget,
 }
 
 /// The values on the right of an operator.
@@ -46,10 +46,9 @@ fn is_in_range(value: &Data, (lower, upper): &(Bound<Data>, Bound<Data>)) -> Opt
     Some(is_within(lower, Ordering::Greater)? && is_within(upper, Ordering::Less)?)
 }
 
-impl Work {
+impl Work<'_> {
     pub fn charge(&mut self, steps: usize) -> Evaluated<()> {
-        self.steps = self.steps.saturating_add(steps);
-        if self.steps > STEPS_MAX { Err(GuardError::TooComplex) } else { Ok(()) }
+        self.budget.charge(steps).map_err(|_| GuardError::TooComplex)
     }
 
     pub fn charge_for(&mut self, value: &Data) -> Evaluated<()> {
@@ -63,7 +62,7 @@ impl Work {
             (Data::Null, Data::Null) => Some(true),
             (Data::Bool(left), Data::Bool(right)) => Some(left == right),
             (Data::Text(text), Data::Regex(pattern)) | (Data::Regex(pattern), Data::Text(text)) => {
-                Some(pattern.is_found_in(text, &mut self.patterns).map_err(|_| GuardError::TooComplex)?)
+                Some(pattern.is_found_in(text, &self.patterns).map_err(|_| GuardError::TooComplex)?)
             }
             (value, Data::Range(range)) => is_in_range(value, range),
             (Data::List(left), Data::List(right)) => Some(left.len() == right.len() && self.are_equal(left, right)?),

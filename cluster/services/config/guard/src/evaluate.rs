@@ -5,6 +5,7 @@ use crate::data::Data;
 use crate::query::Scope;
 use crate::syntax::{Block, Check, Clause, ClauseKind, Clauses, Comparison, File, Operand, Query, Rule, Step};
 use crate::{GuardError, Report, Status};
+use breakwater_evaluation::Budget;
 use std::collections::{HashMap, HashSet};
 
 /// Of blocks, filters, and rules and variables that refer to others.
@@ -14,7 +15,7 @@ const FAILURES_MAX: usize = 20;
 pub struct Evaluation<'a> {
     file: &'a File,
     root: &'a Data,
-    pub work: Work,
+    pub work: Work<'a>,
     depth: usize,
     /// The keys that queries have captured, by variable.
     pub captured: HashMap<&'a str, Vec<&'a Data>>,
@@ -42,10 +43,10 @@ fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> impl Iterator<Item = &'
     names.filter(move |name| seen.insert(*name))
 }
 
-pub fn file(file: &File, root: &Data) -> Evaluated<Report> {
+pub fn file(file: &File, root: &Data, budget: &Budget) -> Evaluated<Report> {
+    let work = Work { budget, patterns: Budget::default() };
     let (captured, results) = (HashMap::new(), HashMap::new());
-    let mut evaluation =
-        Evaluation { file, root, work: Work::default(), depth: 0, captured, results, failures: Vec::new() };
+    let mut evaluation = Evaluation { file, root, work, depth: 0, captured, results, failures: Vec::new() };
     let scope = Scope::new(root, &file.variables, None);
     let mut rules = Vec::new();
     for name in distinct(file.rules.iter().filter(|rule| rule.parameters.is_none()).map(|rule| &*rule.name)) {

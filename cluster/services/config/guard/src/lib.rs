@@ -14,7 +14,11 @@ mod query;
 mod scanner;
 mod syntax;
 
+use breakwater_evaluation::{Budget, Limits};
 use serde_json::Value;
+
+/// The limits of evaluating one policy on one resource.
+pub const LIMITS: Limits = Limits::steps(2_000_000);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
@@ -52,7 +56,7 @@ impl Policy {
         parse::file(text).map(Policy)
     }
 
-    pub fn evaluate(&self, data: &Value) -> Result<Report, GuardError> {
-        evaluate::file(&self.0, &data::Data::from_json(data, 0)?)
+    pub fn evaluate(&self, data: &Value, budget: &Budget) -> Result<Report, GuardError> {
+        evaluate::file(&self.0, &data::Data::from_json(data, 0)?, budget)
     }
 }

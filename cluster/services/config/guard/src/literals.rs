@@ -12,7 +12,7 @@ pub fn literal(scanner: &mut Scanner<'_>) -> Parsed<Option<Data>> {
         return Ok(Some(Data::Text(text)));
     }
     if let Some(text) = scanner.delimited('/')? {
-        return match Pattern::new(&escape_braces(&text), &mut scanner.patterns) {
+        return match Pattern::new(&escape_braces(&text), &scanner.patterns) {
             Ok(pattern) => Ok(Some(Data::Regex(Box::new(pattern)))),
             Err(e) => Err(scanner.error_at(start, format!("invalid regular expression: {e}"))),
         };

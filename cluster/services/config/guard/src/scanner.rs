@@ -1,8 +1,10 @@
 //! A position in a policy's text, and the tokens that can follow it.
 
 use crate::GuardError;
-use breakwater_patterns::Budget;
+use breakwater_evaluation::{Budget, Limits};
 
+/// A short pattern can compile to megabytes, and the policies of all rules stay in memory.
+const PATTERNS: Limits = Limits::bytes(16 << 20);
 const NESTING_MAX: usize = 32;
 
 pub type Parsed<T> = Result<T, GuardError>;
@@ -21,7 +23,7 @@ fn is_word_char(c: char) -> bool {
 
 impl<'t> Scanner<'t> {
     pub fn new(text: &'t str) -> Self {
-        Scanner { text: text.trim_start_matches('\u{feff}'), at: 0, depth: 0, patterns: Budget::default() }
+        Scanner { text: text.trim_start_matches('\u{feff}'), at: 0, depth: 0, patterns: Budget::new(PATTERNS) }
     }
 
     /// Skips white space and comments, and returns the remaining text.

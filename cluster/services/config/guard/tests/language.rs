@@ -1,7 +1,8 @@
 //! The meaning of each part of the language, and its limits.
 
+use breakwater_evaluation::Budget;
 use breakwater_guard_language::Status::{Fail, Pass, Skip};
-use breakwater_guard_language::{GuardError, Policy, Report};
+use breakwater_guard_language::{GuardError, LIMITS, Policy, Report};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ fn item() -> Value {
 }
 
 fn report(policy: &str) -> Result<Report, GuardError> {
-    Policy::parse(policy)?.evaluate(&item())
+    Policy::parse(policy)?.evaluate(&item(), &Budget::new(LIMITS))
 }
 
 #[test]

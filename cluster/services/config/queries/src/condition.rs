@@ -1,8 +1,11 @@
 //! The WHERE clause. A comparison holds if any value of its property satisfies it, as lists have several.
 
 use crate::Path;
+use breakwater_evaluation::{Budget, Exceeded};
 use serde_json::Value;
 use std::cmp::Ordering;
+
+const BYTES_PER_STEP: usize = 32;
 
 #[derive(Debug)]
 pub enum Condition {
@@ -22,13 +25,25 @@ pub enum Test {
 }
 
 /// Returns the values of a property, with the elements of every list on its path.
-pub fn values<'d>(document: &'d Value, path: &[String]) -> Vec<&'d Value> {
-    match (document, path) {
-        (Value::Array(all), _) => all.iter().flat_map(|element| values(element, path)).collect(),
-        (Value::Null, _) => Vec::new(),
-        (_, []) => vec![document],
-        (_, [name, rest @ ..]) => document.get(name).map(|member| values(member, rest)).unwrap_or_default(),
+pub fn values<'d>(document: &'d Value, path: &[String], budget: &Budget) -> Result<Vec<&'d Value>, Exceeded> {
+    let mut found = Vec::new();
+    collect(document, path, budget, &mut found).map(|()| found)
+}
+
+fn collect<'d>(value: &'d Value, path: &[String], budget: &Budget, found: &mut Vec<&'d Value>) -> Result<(), Exceeded> {
+    budget.charge(1 + path.first().map_or(0, String::len) / BYTES_PER_STEP)?;
+    match (value, path) {
+        (Value::Array(all), _) => all.iter().try_for_each(|element| collect(element, path, budget, found))?,
+        (Value::Null, _) => {}
+        (_, []) => found.push(value),
+        (_, [name, rest @ ..]) => value.get(name).map_or(Ok(()), |member| collect(member, rest, budget, found))?,
     }
+    Ok(())
+}
+
+/// The steps of comparing a scalar, or of reading it as a number.
+pub fn text_steps(value: &Value) -> usize {
+    1 + value.as_str().or_else(|| Some(value.as_number()?.as_str())).map_or(0, str::len) / BYTES_PER_STEP
 }
 
 pub fn number(value: &Value) -> Option<f64> {
@@ -46,44 +61,53 @@ fn compare(value: &Value, literal: &Value) -> Option<Ordering> {
 }
 
 /// `%` matches any characters, and `_` one. Only the last `%` is tried again, so no pattern takes exponential time.
-fn is_like(text: &str, pattern: &[char]) -> bool {
+fn is_like(text: &str, pattern: &[char], budget: &Budget) -> Result<bool, Exceeded> {
     let (mut rest, mut at, mut retry) = (text.chars(), 0, None);
     loop {
+        budget.charge(1)?;
         if pattern.get(at) == Some(&'%') {
             at += 1;
             retry = Some((rest.clone(), at));
             continue;
         }
-        let Some(next) = rest.next() else { return at == pattern.len() };
+        let Some(next) = rest.next() else { return Ok(at == pattern.len()) };
         if pattern.get(at).is_some_and(|expected| *expected == '_' || *expected == next) {
             at += 1;
             continue;
         }
-        let Some((start, after_wildcard)) = &mut retry else { return false };
+        let Some((start, after_wildcard)) = &mut retry else { return Ok(false) };
         start.next();
         (rest, at) = (start.clone(), *after_wildcard);
     }
 }
 
+/// Returns whether any of the outcomes is `expected`. It stops at the first that is, or that fails.
+fn any_is(expected: bool, mut outcomes: impl Iterator<Item = Result<bool, Exceeded>>) -> Result<bool, Exceeded> {
+    Ok(outcomes.find(|outcome| *outcome != Ok(!expected)).transpose()?.is_some())
+}
+
 impl Test {
-    fn accepts(&self, value: &Value) -> bool {
-        let is = |literal, expected: fn(Ordering) -> bool| compare(value, literal).is_some_and(expected);
+    fn accepts(&self, value: &Value, budget: &Budget) -> Result<bool, Exceeded> {
+        let order = |literal| budget.charge(text_steps(value) + text_steps(literal)).map(|()| compare(value, literal));
+        let is = |literal, expected: fn(Ordering) -> bool| order(literal).map(|order| order.is_some_and(expected));
         match self {
-            Test::Compare(orders, literal) => compare(value, literal).is_some_and(|order| orders.contains(&order)),
-            Test::In(literals) => literals.iter().any(|literal| is(literal, Ordering::is_eq)),
-            Test::Between(low, high) => is(low, Ordering::is_ge) && is(high, Ordering::is_le),
-            Test::Like(pattern) => value.as_str().is_some_and(|text| is_like(text, pattern)),
+            Test::Compare(orders, literal) => Ok(order(literal)?.is_some_and(|order| orders.contains(&order))),
+            Test::In(literals) => any_is(true, literals.iter().map(|literal| is(literal, Ordering::is_eq))),
+            Test::Between(low, high) => Ok(is(low, Ordering::is_ge)? && is(high, Ordering::is_le)?),
+            Test::Like(pattern) => value.as_str().map_or(Ok(false), |text| is_like(text, pattern, budget)),
         }
     }
 }
 
 impl Condition {
-    pub fn holds(&self, document: &Value) -> bool {
+    pub fn holds(&self, document: &Value, budget: &Budget) -> Result<bool, Exceeded> {
         match self {
-            Condition::All(all) => all.iter().all(|one| one.holds(document)),
-            Condition::Any(all) => all.iter().any(|one| one.holds(document)),
-            Condition::Not(condition) => !condition.holds(document),
-            Condition::Property(path, test) => values(document, path).into_iter().any(|value| test.accepts(value)),
+            Condition::All(all) => Ok(!any_is(false, all.iter().map(|one| one.holds(document, budget)))?),
+            Condition::Any(all) => any_is(true, all.iter().map(|one| one.holds(document, budget))),
+            Condition::Not(condition) => Ok(!condition.holds(document, budget)?),
+            Condition::Property(path, test) => {
+                any_is(true, values(document, path, budget)?.into_iter().map(|value| test.accepts(value, budget)))
+            }
         }
     }
 }

@@ -7,12 +7,19 @@ mod parse;
 mod results;
 mod tokens;
 
+use breakwater_evaluation::Exceeded;
 use condition::Condition;
 pub use results::Results;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct QueryError(String);
+
+impl From<Exceeded> for QueryError {
+    fn from(exceeded: Exceeded) -> QueryError {
+        QueryError(format!("The query is too large: {exceeded}. Name fewer properties, or narrow its WHERE clause."))
+    }
+}
 
 /// A property, as `configuration.state.name`.
 type Path = Vec<String>;

@@ -1,15 +1,17 @@
 //! Queries over a few documents.
 
 use breakwater_config_queries::{Query, QueryError, Results};
+use breakwater_evaluation::{Budget, Limits};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 fn run_on(query: &str, documents: &[Value]) -> Result<Value, QueryError> {
     let query = Query::parse(query)?;
-    let mut results = Results::new(&query);
-    documents.iter().for_each(|document| results.add(document));
-    Ok(results.into_rows().into())
+    let budget = Budget::new(Limits { steps: 500_000, bytes: 1 << 20 });
+    let mut results = Results::new(&query, &budget);
+    documents.iter().try_for_each(|document| results.add(document))?;
+    Ok(results.into_rows()?.iter().map(|row| serde_json::from_str::<Value>(row).unwrap()).collect())
 }
 
 fn run(query: &str) -> Result<Value, QueryError> {
@@ -69,6 +71,24 @@ fn errors_name_their_cause() {
     ] {
         assert_eq!(run(query).unwrap_err().to_string(), message);
     }
+}
+
+#[test]
+fn what_a_query_expands_to_counts_against_its_budget() {
+    let tags: Value = (0..40).map(|n| json!({"key": n, "value": n})).collect();
+    let documents = vec![json!({"tags": tags, "c": {"text": "a".repeat(5_000)}}); 20];
+    for (query, reason) in [
+        ("SELECT COUNT(*) GROUP BY tags.key, tags.value, c".to_owned(), "bytes"),
+        (format!("SELECT tags ORDER BY c.text{}", ", c.text".repeat(20)), "bytes"),
+        (format!("SELECT tags.key{} GROUP BY tags.key", ", MAX(c.text)".repeat(20)), "bytes"),
+        (format!("SELECT tags WHERE c.text LIKE '%{}b'", "a".repeat(200)), "steps"),
+    ] {
+        let message = run_on(&query, &documents).unwrap_err().to_string();
+        assert!(message.starts_with("The query is too large") && message.contains(reason), "{query}: {message}");
+    }
+    // Neither repeated fields nor objects as sort keys are retained.
+    let repeated = format!("SELECT c{0} ORDER BY c{0}", ", c".repeat(20));
+    assert_eq!(run_on(&repeated, &documents).unwrap().as_array().map(Vec::len), Some(20));
 }
 
 fn is_like(text: &[u8], pattern: &[u8]) -> bool {

@@ -77,6 +77,17 @@ fn is_deferred(evaluator: &Evaluator, deferred: &[Deferred]) -> bool {
     deferred.iter().any(|settings| evaluator.depends_on(settings.rules, settings.names))
 }
 
+/// Returns the reason why a resource breaks a rule. One that doesn't exist breaks none.
+async fn violation(
+    request: &Request<'_>,
+    rule: &Arc<Evaluator>,
+    item: Option<&Item>,
+) -> Result<Option<String>, AwsError> {
+    let Some(item) = item else { return Ok(None) };
+    let outcome = rule.evaluate(request.scope(), item, &Value::Null, request.call.received_unix_ms).await?;
+    Ok(outcome.filter(|(compliance, _)| *compliance == Compliance::NonCompliant).map(|(_, reason)| reason))
+}
+
 pub struct Enforcement {
     pub ctx: Arc<Context>,
     pub readers: Readers,
@@ -87,7 +98,7 @@ impl Enforcement {
     async fn owner(&self, request: &Request<'_>) -> Result<Option<AccountId>, AwsError> {
         Ok(match request.service {
             "s3" if request.operation != "CreateBucket" => {
-                let bucket = self.ctx.buckets.find_bucket(request.call, request.text("Bucket")).await?;
+                let bucket = self.ctx.buckets.find_bucket(request.call, s3::bucket_name(request)).await?;
                 bucket.map(|stored| stored.record.account)
             }
             "sns" => sns::changed_topic(request).split(':').nth(4).and_then(|account| account.parse().ok()),
@@ -98,7 +109,7 @@ impl Enforcement {
     async fn check(
         &self,
         request: &Request<'_>,
-        rules: &[(String, Evaluator)],
+        rules: &[(String, Arc<Evaluator>)],
         transition: Transition,
     ) -> Result<(), AwsError> {
         let Transition { before, after, deferred } = transition;
@@ -107,13 +118,10 @@ impl Enforcement {
             Some(before) => Some(before.into_item(&self.ctx, request.call).await?),
             None => None,
         };
-        for (name, evaluator) in rules.iter().filter(|(_, evaluator)| !is_deferred(evaluator, deferred)) {
-            let violation = |item: &Item| {
-                let outcome = evaluator.evaluate(request.scope(), item, request.call.received_unix_ms);
-                outcome.filter(|(compliance, _)| *compliance == Compliance::NonCompliant).map(|(_, reason)| reason)
-            };
-            if let Some(reason) = violation(&after)
-                && before.as_ref().and_then(violation).is_none()
+        for (name, evaluator) in rules {
+            if !is_deferred(evaluator, deferred)
+                && let Some(reason) = violation(request, evaluator, Some(&after)).await?
+                && violation(request, evaluator, before.as_ref()).await?.is_none()
             {
                 return Err(refusal(request.service, name, &after, &reason));
             }
@@ -139,7 +147,7 @@ impl Enforcement {
             let unknown = || AwsError::unavailable(format!("this build can't evaluate the rule {}", rule.name));
             let evaluator = Evaluator::new(&rule).ok_or_else(unknown)?;
             if rule.is_proactive() && service.kinds.iter().any(|kind| evaluator.applies_to(kind)) {
-                rules.push((rule.name, evaluator));
+                rules.push((rule.name, Arc::new(evaluator)));
             }
         }
         if rules.is_empty() {

@@ -86,7 +86,7 @@ impl Deployable {
         } else if definition["Source"]["Owner"] == "AWS" && managed_rules::is_known_elsewhere(identifier) {
             RuleKind::Unavailable
         } else {
-            rules::validate(&definition)?;
+            rules::validate(call, &definition).await?;
             RuleKind::Evaluated
         };
         let remediation = remediation.filter(|_| kind != RuleKind::Unavailable);

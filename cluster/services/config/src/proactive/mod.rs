@@ -90,7 +90,7 @@ async fn evaluate(ctx: &Context, call: &Call, details: &Value) -> Result<Report,
     let mut results = Vec::new();
     for rule in ctx.all::<Rule>(call).await?.into_iter().filter(Rule::is_proactive) {
         let Some(evaluator) = Evaluator::new(&rule).filter(Evaluator::supports_proactive_mode) else { continue };
-        let outcome = evaluator.evaluate_proposed(&call.scope, &item, &properties, ctx.clock.unix_ms());
+        let outcome = Arc::new(evaluator).evaluate(&call.scope, &item, &properties, ctx.clock.unix_ms()).await?;
         results.extend(outcome.map(|(compliance, annotation)| (rule.name, compliance, annotation)));
         tokio::task::yield_now().await;
     }

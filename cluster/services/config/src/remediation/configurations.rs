@@ -8,6 +8,7 @@ use crate::packs;
 use crate::prelude::*;
 use crate::record::Rule;
 use breakwater_aws::audit::uuid;
+use breakwater_resources::{Evaluator, evaluate};
 use md5::{Digest, Md5};
 use std::collections::BTreeSet;
 
@@ -66,9 +67,12 @@ impl Validated {
         if document["DocumentType"] != "Automation" {
             return Err(invalid(format!("The document {target} is not an Automation runbook.")));
         }
-        let role_arn = settings.check(&call.scope, document["Content"].as_str().unwrap_or_default())?;
+        let rule = settings.config_rule_name.clone();
+        let scope = call.scope.clone();
+        let check = move |_: &_| settings.check(&scope, document["Content"].as_str().unwrap_or_default());
+        let role_arn = evaluate(&Evaluator::new("config.remediation"), &call.scope, check).await??;
         role_arn.iter().try_for_each(|arn| authorize_role(ctx, call, arn))?;
-        Ok(Validated { rule: settings.config_rule_name, definition, role_arn })
+        Ok(Validated { rule, definition, role_arn })
     }
 
     /// Returns the writes that replace the rule's `previous` configuration. There are none if that is the same.

@@ -1,5 +1,6 @@
 //! Validates the definition of a rule.
 
+use crate::evaluator::GUARD;
 use crate::managed_rules;
 use crate::prelude::*;
 use crate::proactive::{self, resource::elements};
@@ -46,7 +47,15 @@ pub fn is_original(rule: &Value) -> bool {
 }
 
 /// Takes the member `ConfigRule` of PutConfigRule.
-pub fn validate(rule: &Value) -> Result<(), AwsError> {
+pub async fn validate(call: &Call, rule: &Value) -> Result<(), AwsError> {
+    if let Some(result) = GUARD.try_inline(|_| check(rule)) {
+        return result;
+    }
+    let rule = rule.clone();
+    breakwater_resources::evaluate(&GUARD, &call.scope, move |_| check(&rule)).await?
+}
+
+fn check(rule: &Value) -> Result<(), AwsError> {
     match rule["Source"]["Owner"].as_str() {
         Some("AWS") => validate_managed(rule)?,
         Some("CUSTOM_POLICY") => validate_custom_policy(rule)?,
@@ -153,7 +162,7 @@ mod tests {
 
     fn accepts(identifier: &str, mut rule: Value) -> bool {
         rule["Source"] = json!({"Owner": "AWS", "SourceIdentifier": identifier});
-        validate(&rule).is_ok()
+        check(&rule).is_ok()
     }
 
     #[test]

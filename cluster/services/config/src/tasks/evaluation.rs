@@ -195,7 +195,10 @@ impl Account<'_> {
         let (now_unix_ms, mut outcomes) = (self.ctx.clock.unix_ms(), Vec::new());
         for loaded in rules {
             let rule = &loaded.stored.record;
-            let outcome = loaded.evaluator.as_ref().and_then(|rule| rule.evaluate(self.scope, item, now_unix_ms));
+            let outcome = match &loaded.evaluator {
+                Some(evaluator) => evaluator.evaluate(self.scope, item, &Value::Null, now_unix_ms).await?,
+                None => None,
+            };
             let evaluation = outcome.map(|(compliance, annotation)| Evaluation {
                 rule: rule.name.clone(),
                 kind: item.kind.clone(),
