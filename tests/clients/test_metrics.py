@@ -170,6 +170,29 @@ def test_percentiles_units_and_seconds(cloudwatch, namespace):
     assert sorted(p["Timestamp"] for p in until(read, lambda points: len(points) == 3)) == ago
 
 
+@pytest.mark.parametrize("period", [10, 30])
+def test_a_short_period_returns_the_minutes_of_an_ordinary_metric(cloudwatch, namespace, period):
+    at = minute(3)
+    late = at + datetime.timedelta(seconds=30)
+    cloudwatch.put_metric_data(Namespace=namespace, MetricData=[
+        {"MetricName": "Ordinary", "Timestamp": at, "Value": 2},
+        {"MetricName": "Ordinary", "Timestamp": late, "Value": 3},
+        {"MetricName": "Fast", "Timestamp": late, "Value": 7, "StorageResolution": 1},
+    ])
+    statistics(cloudwatch, namespace, "Ordinary", "Sum")
+
+    def read(metric, end):
+        stat = {"Metric": {"Namespace": namespace, "MetricName": metric}, "Period": period, "Stat": "Sum"}
+        [result] = cloudwatch.get_metric_data(
+            MetricDataQueries=[{"Id": "m", "MetricStat": stat}], StartTime=at, EndTime=end)["MetricDataResults"]
+        return dict(zip(result["Timestamps"], result["Values"], strict=True))
+
+    assert until(lambda: read("Fast", minute()), bool) == {late: 7}
+    assert read("Fast", late) == {}
+    assert until(lambda: read("Ordinary", minute()), bool) == {at: 5}
+    assert statistics(cloudwatch, namespace, "Ordinary", "Sum", Period=period)[at]["Sum"] == 5
+
+
 def test_wrong_values_are_refused_as_a_whole(cloudwatch, namespace):
     def refused(*data, namespace=namespace):
         with pytest.raises(ClientError) as info:
@@ -253,6 +276,8 @@ def test_a_widget_is_drawn_as_a_picture(session, cloudwatch, namespace, protocol
         assert (int.from_bytes(picture[16:20]), int.from_bytes(picture[20:24])) == (300, 200)
     # Without the line it is another picture.
     assert light != dark and light != drawn(metrics=[[namespace, "Other"]])
+    for times in {"end": "P0D"}, {"start": "-P1DT12H", "end": "PT0H"}, {"start": "-P3M", "end": "-PT30S"}:
+        assert drawn(**times)[:4] == b"\x89PNG", times
     for bad in {"width": 2001}, {"height": 0}, {"metrics": []}, {"start": "yesterday"}, {"end": "-P2D"}:
         with pytest.raises(ClientError) as info:
             drawn(**bad)

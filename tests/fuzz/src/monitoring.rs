@@ -1,7 +1,8 @@
 //! CloudWatch: metric math, search expressions, the rules of composite alarms, and widgets.
 
-use breakwater_cloudwatch::math::{Budget, Line, Scope, Source, parse};
+use breakwater_cloudwatch::math::{Line, PointBudget, Scope, Source, parse};
 use breakwater_cloudwatch::{Rule, Search, State};
+use breakwater_evaluation::{Budget, Limits};
 use breakwater_metrics::MetricName;
 use breakwater_metrics_charts as widgets;
 use breakwater_types::AccountId;
@@ -18,7 +19,7 @@ fn line(label: &str, points: &[(i64, f64)]) -> Line {
 struct TenMinutes;
 
 impl Source for TenMinutes {
-    fn search(&self, expression: &str, _: &str, _: Option<i64>, budget: &Budget) -> Result<Vec<Line>, String> {
+    fn search(&self, expression: &str, _: &str, _: Option<i64>, budget: &PointBudget<'_>) -> Result<Vec<Line>, String> {
         Search::parse(expression)?;
         let lines = vec![line("found", &[(60, 1e308), (120, -1e308)]), line("empty", &[])];
         budget.reserve(lines.iter().map(Line::size).sum())?;
@@ -35,7 +36,8 @@ pub(crate) fn math(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let expressions: Vec<_> =
         text.lines().enumerate().filter_map(|(n, text)| Some((format!("e{n}"), parse(text)?))).collect();
-    let budget = Budget::new(STEPS);
+    let budget = Budget::new(Limits::steps(STEPS));
+    let budget = PointBudget::new(&budget);
     let mut scope = Scope::new(&TenMinutes, &budget);
     scope.add_metric("a", line("a", &[(0, 1.0), (60, 2.0), (300, -3.0)]));
     scope.add_metric("b", line("b", &[(0, 10.0), (120, 0.0)]));

@@ -9,4 +9,4 @@ mod widget;
 
 pub use chart::{Chart, Line};
 pub use picture::{Theme, png};
-pub use widget::{METRICS_MAX, hours, marks, period_s, queries};
+pub use widget::{METRICS_MAX, hours, hours_before, marks, period_s, queries};

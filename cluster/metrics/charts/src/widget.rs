@@ -89,17 +89,28 @@ pub fn marks(properties: &Value) -> Vec<(f64, String)> {
 
 /// Parses a relative start time, such as `-PT6H` or `-P2D`, into hours.
 pub fn hours(start: &str) -> Option<f64> {
-    let text = start.strip_prefix("-P")?;
-    let (number, unit) =
-        text.trim_start_matches('T').split_at_checked(text.trim_start_matches('T').len().checked_sub(1)?)?;
-    let hours = match (unit, text.starts_with('T')) {
-        ("M", true) => 1.0 / 60.0,
-        ("H", true) => 1.0,
-        ("D", false) => 24.0,
-        ("W", false) => 168.0,
-        _ => return None,
+    hours_before(start).filter(|hours| *hours >= 0.01)
+}
+
+/// Parses an ISO 8601 duration before now, such as `-P1DT12H`, into hours. Zero, as in `P0D`, needs no sign.
+pub fn hours_before(duration: &str) -> Option<f64> {
+    const DATE_UNITS: &[(char, f64)] = &[('Y', 8_760.0), ('M', 720.0), ('W', 168.0), ('D', 24.0)];
+    const TIME_UNITS: &[(char, f64)] = &[('H', 1.0), ('M', 1.0 / 60.0), ('S', 1.0 / 3_600.0)];
+    let sum = |mut rest: &str, units: &[(char, f64)]| {
+        let mut hours = 0.0;
+        for (unit, unit_hours) in units {
+            if let Some((number, after)) = rest.split_once(*unit) {
+                hours += number.parse::<f64>().ok().filter(|number| *number >= 0.0)? * unit_hours;
+                rest = after;
+            }
+        }
+        rest.is_empty().then_some(hours)
     };
-    number.parse::<f64>().ok().map(|number| number * hours).filter(|hours| (0.01..=11_000.0).contains(hours))
+    let parts = duration.strip_prefix('-').unwrap_or(duration).strip_prefix('P')?;
+    let (date, time) = parts.split_once('T').unwrap_or((parts, ""));
+    let hours = sum(date, DATE_UNITS)? + sum(time, TIME_UNITS)?;
+    let is_past = duration.starts_with('-') || hours == 0.0;
+    (is_past && !parts.is_empty() && !parts.ends_with('T') && hours <= 11_000.0).then_some(hours)
 }
 
 #[cfg(test)]
@@ -134,6 +145,17 @@ mod tests {
         let all = queries(&json!({"stat": vec![0; 100_000], "period": "6".repeat(100_000), "metrics": metrics}));
         assert_eq!(all.len(), 100);
         assert!(all.iter().all(|query| query.to_string().len() < 3_000));
+    }
+
+    #[test]
+    fn durations_have_several_units_and_zero_is_now() {
+        for (duration, hours) in [("P0D", 0.0), ("PT0H", 0.0), ("-PT0S", 0.0), ("-P1DT2H30M", 26.5), ("-P3M", 2_160.0)]
+        {
+            assert_eq!(hours_before(duration), Some(hours), "{duration}");
+        }
+        for duration in ["P", "P1D", "-P1H", "-PT1M1H", "-P-1D", "-PinfD", "-P2Y"] {
+            assert_eq!(hours_before(duration), None, "{duration}");
+        }
     }
 
     #[test]

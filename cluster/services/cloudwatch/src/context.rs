@@ -2,6 +2,7 @@
 
 use crate::alarms::instance_actions::PlanInstanceAction;
 use crate::alarms::record::{ALARM, Alarm, State};
+use crate::math::{self, PointBudget};
 use crate::prelude::*;
 use crate::tags::{self, ALARM_BY_ARN, DASHBOARD_BY_ARN};
 use breakwater_aws::Arn;
@@ -10,18 +11,16 @@ use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_metrics::{Batcher, MetricName};
 use breakwater_metrics_store::{MetricsService, NamePage, Point, Range};
-use breakwater_resources::{Api, Clients, Location};
+use breakwater_resources::{Api, Clients, Location, evaluate};
 use breakwater_storage::StorageError;
 use breakwater_types::{AccountId, Formats, Scope, SharedClock};
 use futures::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
-/// The limit on concurrent computations of one node. Each can hold the memory of a [`crate::math::Budget`].
-pub const COMPUTATIONS_MAX: usize = 8;
 
 pub const API: Api = Api {
     invalid: |message| AwsError::client("InvalidParameterValue", message),
@@ -43,8 +42,6 @@ pub struct Context {
     pub plan_instance_action: PlanInstanceAction,
     pub clients: Clients,
     pub formats: Arc<Formats>,
-    /// It has [`COMPUTATIONS_MAX`] permits.
-    pub computations: Arc<Semaphore>,
 }
 
 pub fn invalid(message: impl Into<String>) -> AwsError {
@@ -67,6 +64,17 @@ pub struct Reader {
     pub now_s: i64,
 }
 
+/// Returns the high-resolution points before `to_s`, and the point of each minute that has none. So a period of less
+/// than a minute shows an ordinary metric's value at the start of its minute.
+fn with_standard_resolution(mut seconds: Vec<Point>, minutes: Vec<Point>, to_s: i64) -> Vec<Point> {
+    let minute = |point: &Point| (point.unix_s.div_euclid(60), point.unit);
+    let with_seconds: BTreeSet<_> = seconds.iter().map(minute).collect();
+    seconds.retain(|point| point.unix_s < to_s);
+    seconds.extend(minutes.into_iter().filter(|point| !with_seconds.contains(&minute(point))));
+    seconds.sort_by_key(|point| point.unix_s);
+    seconds
+}
+
 impl Reader {
     pub fn for_account(&self, account: &AccountId) -> Reader {
         Reader { account: account.clone(), ..self.clone() }
@@ -74,7 +82,15 @@ impl Reader {
 
     pub fn read(&self, metrics: &[MetricName], range: Range) -> Result<Vec<Vec<Point>>, StorageError> {
         let ids: Vec<_> = metrics.iter().map(MetricName::id).collect();
-        self.series.read(&ids, range)
+        if !range.by_second {
+            return self.series.read(&ids, range);
+        }
+        // The minutes are read first, so that a value that arrives in between doesn't pass for a minute's.
+        let minutes = self.series.read(&ids, Range { by_second: false, ..range })?;
+        let to_s = range.to_s + (-range.to_s).rem_euclid(60);
+        let seconds = self.series.read(&ids, Range { to_s, ..range })?;
+        let merge = |(minutes, seconds)| with_standard_resolution(seconds, minutes, range.to_s);
+        Ok(minutes.into_iter().zip(seconds).map(merge).collect())
     }
 
     pub fn list(
@@ -155,7 +171,7 @@ impl Context {
         Ok(Reader { series: self.series.clone(), account: account.clone(), now_s: self.now_s() })
     }
 
-    /// Runs a query of metrics on a thread that may block.
+    /// Runs a read of bounded size on a thread that may block.
     pub async fn query<T: Send + 'static>(
         &self,
         call: &Call,
@@ -165,19 +181,14 @@ impl Context {
         tokio::task::spawn_blocking(move || work(&reader)).await.map_err(AwsError::internal)?
     }
 
-    /// Like [`Context::query`], for work that may need much memory: it waits for its turn.
+    /// Like [`Context::query`], for the evaluation of users' expressions.
     pub async fn compute<T: Send + 'static>(
         &self,
         call: &Call,
-        work: impl FnOnce(&Reader) -> Result<T, AwsError> + Send + 'static,
+        work: impl FnOnce(&Reader, &PointBudget<'_>) -> Result<T, AwsError> + Send + 'static,
     ) -> Result<T, AwsError> {
-        let permit = self.computations.clone().acquire_owned().await.map_err(AwsError::internal)?;
-        // The thread holds the permit, because it goes on after the call has timed out.
-        self.query(call, move |reader| {
-            let _permit = permit;
-            work(reader)
-        })
-        .await
+        let reader = self.reader(&call.scope.account).await?;
+        evaluate(&math::REQUEST, &call.scope, move |budget| work(&reader, &PointBudget::new(budget))).await?
     }
 
     #[boxed]

@@ -1,7 +1,7 @@
 //! GetMetricData, and the queries that alarms and widgets share with it.
 
 use crate::context::Reader;
-use crate::math::{self, Budget, Expression, Line, Scope, Value as Computed};
+use crate::math::{self, Expression, Line, PointBudget, Scope, Value as Computed};
 use crate::metric::{Metric, unit};
 use crate::period::{Window, check};
 use crate::prelude::*;
@@ -158,7 +158,7 @@ impl Queries {
     }
 
     /// Returns the series of all queries with `ReturnData`, in their order. It blocks.
-    pub fn run(&self, reader: &Reader, budget: &Budget) -> Result<Vec<QueryResult>, AwsError> {
+    pub fn run(&self, reader: &Reader, budget: &PointBudget<'_>) -> Result<Vec<QueryResult>, AwsError> {
         let (mut lines, mut messages) = (self.read_metrics(reader, budget)?, HashMap::new());
         let period_s = self.all.iter().filter_map(|(query, _)| query.period_s()).min().unwrap_or(60).max(1);
         let window = Window::new(self.start_s, self.end_s, period_s, reader.now_s);
@@ -202,7 +202,7 @@ impl Queries {
     }
 
     /// Reads each metric once for each period, however many queries name it.
-    fn read_metrics(&self, reader: &Reader, budget: &Budget) -> Result<Lines<'_>, AwsError> {
+    fn read_metrics(&self, reader: &Reader, budget: &PointBudget<'_>) -> Result<Lines<'_>, AwsError> {
         let mut by_period: BTreeMap<i64, BTreeMap<&MetricName, Vec<_>>> = BTreeMap::new();
         for (query, parsed) in &self.all {
             if let ParsedQuery::Stat { metric, statistic, unit } = parsed {
@@ -257,7 +257,7 @@ fn line(
     period_s: i64,
     periods: Option<&BTreeMap<i64, Stats>>,
     statistic: Statistic,
-    budget: &Budget,
+    budget: &PointBudget<'_>,
 ) -> Result<Line, String> {
     budget.reserve(Line::size_of(&label, periods.map_or(0, BTreeMap::len)))?;
     let points = periods.into_iter().flatten().filter_map(|(at, stats)| Some((*at, statistic.of(stats)?)));
@@ -278,7 +278,7 @@ impl math::Source for StoredMetrics<'_> {
         expression: &str,
         statistic: &str,
         period_s: Option<i64>,
-        budget: &Budget,
+        budget: &PointBudget<'_>,
     ) -> Result<Vec<Line>, String> {
         self.searches.set(self.searches.get() + 1);
         if self.searches.get() > SEARCHES_MAX {
@@ -345,16 +345,16 @@ impl ResourceOperation for GetMetricData {
         if start_s >= end_s {
             return Err(invalid_query("The parameter EndTime must be greater than StartTime".to_owned()));
         }
-        let queries = Queries::parse(&call.scope.account, request.metric_data_queries, start_s, end_s)?;
         let (returned_points, page_size) = (
             returned_points(request.next_token.as_ref())?,
             request.max_datapoints.unwrap_or(POINTS_MAX).clamp(1, POINTS_MAX),
         );
         let is_ascending = request.scan_by.as_deref() == Some("TimestampAscending");
-        ctx.compute(call, move |reader| {
+        ctx.compute(call, move |reader, budget| {
+            let queries = Queries::parse(&reader.account, request.metric_data_queries, start_s, end_s)?;
             let (mut skip, mut remaining, mut next) = (returned_points, page_size, None);
             let mut results = Vec::new();
-            for series in queries.run(reader, &Budget::for_request())? {
+            for series in queries.run(reader, budget)? {
                 let count = series.line.points.len();
                 if skip > 0 && skip >= count {
                     skip -= count;

@@ -1,7 +1,7 @@
 //! Aggregates the points of a series by period.
 
 use crate::context::Reader;
-use crate::math::Budget;
+use crate::math::PointBudget;
 use crate::prelude::*;
 use breakwater_metrics::{MetricName, Stats, Unit};
 use breakwater_metrics_store::{FIVE_MINUTES_DAYS, MINUTES_DAYS, Point, Range, SECONDS_S};
@@ -73,7 +73,7 @@ impl Window {
         self,
         reader: &Reader,
         metrics: &[MetricName],
-        budget: &Budget,
+        budget: &PointBudget<'_>,
         each: &mut dyn FnMut(&MetricName, &Periods) -> Result<(), String>,
     ) -> Result<(), AwsError> {
         let oldest_s = self.oldest_s(reader.now_s);

@@ -136,7 +136,7 @@ impl Search {
         }
     }
 
-    /// The cost of [`Search::accepts`] for this metric, in steps of a [`crate::math::Budget`].
+    /// The cost of [`Search::accepts`] for this metric, in steps of a [`crate::math::PointBudget`].
     pub fn steps(&self, metric: &MetricName) -> usize {
         let texts = 1 + metric.dimensions.len();
         // Each partial term hashes every text, after they have been cut into tokens once.

@@ -1,7 +1,6 @@
 //! Starts CloudWatch on a control node.
 
 use crate::alarms::record::ALARMS;
-use crate::context::COMPUTATIONS_MAX;
 use crate::tasks::{EvaluateAlarms, ExpireHistory};
 use crate::{Context, PlanInstanceAction, SERVICE};
 use breakwater_metrics::{Batcher, MetricSender};
@@ -28,7 +27,6 @@ pub fn start(
         plan_instance_action,
         clients: platform.clients("cloudwatch.amazonaws.com"),
         formats: platform.formats.clone(),
-        computations: Arc::new(tokio::sync::Semaphore::new(COMPUTATIONS_MAX)),
     });
     platform.tasks.spawn(EvaluateAlarms(context.clone()));
     platform.tasks.spawn(ExpireHistory(context.clone()));

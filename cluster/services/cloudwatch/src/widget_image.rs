@@ -1,10 +1,9 @@
 //! GetMetricWidgetImage, which renders a metric widget as an image.
 
 use crate::get_metric_data::{Queries, Query};
-use crate::math::Budget;
 use crate::prelude::*;
 use breakwater_metrics_charts::{
-    Chart, Line, METRICS_MAX, Theme, hours, marks, period_s, png, queries as widget_queries,
+    Chart, Line, METRICS_MAX, Theme, hours_before, marks, period_s, png, queries as widget_queries,
 };
 use breakwater_resources::Blob;
 use time::OffsetDateTime;
@@ -23,10 +22,10 @@ pub struct ImageRequest {
     output_format: Option<String>,
 }
 
-/// Parses the start or the end: a duration before now, such as `-PT3H`, or a timestamp.
+/// Parses the start or the end: a duration before now, such as `-PT3H` or `P0D`, or a timestamp.
 fn parse_time(widget: &Value, member: &str, now_s: i64) -> Result<Option<i64>, AwsError> {
     let Some(text) = widget[member].as_str() else { return Ok(None) };
-    let before = hours(text).map(|hours| now_s - (hours * 3_600.0) as i64);
+    let before = hours_before(text).map(|hours| now_s - (hours * 3_600.0) as i64);
     let at = before.or_else(|| Some(OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp()));
     at.map(Some)
         .ok_or_else(|| invalid_widget(&format!("{member} is neither a time nor a duration before now, as -PT3H")))
@@ -68,10 +67,10 @@ impl ResourceOperation for GetMetricWidgetImage {
         }
         let period_s = period_s(&queries);
         let queries: Vec<Query> = serde_json::from_value(queries.into()).map_err(|e| invalid_widget(&e.to_string()))?;
-        let queries = Queries::parse(&call.scope.account, queries, start, end)?;
         let theme = if widget["theme"] == "dark" { Theme::Dark } else { Theme::Light };
-        let image = ctx.compute(call, move |reader| {
-            let lines = queries.run(reader, &Budget::for_request())?.into_iter().map(|found| Line {
+        let image = ctx.compute(call, move |reader, budget| {
+            let queries = Queries::parse(&reader.account, queries, start, end)?;
+            let lines = queries.run(reader, budget)?.into_iter().map(|found| Line {
                 label: found.line.label,
                 points: found.line.points.into_iter().map(|(at, value)| (at as f64, value)).collect(),
             });

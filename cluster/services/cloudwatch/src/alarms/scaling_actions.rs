@@ -1,10 +1,12 @@
 //! What EC2 Auto Scaling polls to run the policies that are actions of alarms. It is neither authorized nor audited.
 
 use super::record::{ALARM, Alarm};
+use crate::math;
 use crate::prelude::*;
 use crate::tasks::latest_value;
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
+use breakwater_resources::evaluate;
 use breakwater_types::Scope;
 
 impl Context {
@@ -24,6 +26,6 @@ impl Context {
         let Some(entry) = self.alarms.get(&ALARM.key(scope, name)) else { return Ok(None) };
         let alarm: Alarm = from_stored(&entry.value).map_err(AwsError::internal)?;
         let reader = self.reader(&scope.account).await?;
-        tokio::task::spawn_blocking(move || latest_value(&reader, &alarm)).await.map_err(AwsError::internal)?
+        evaluate(&math::ALARM, scope, move |budget| latest_value(&reader, &alarm, budget)).await?
     }
 }

@@ -1,57 +1,45 @@
 //! Limits on the time and memory of one request, or of one evaluation of an alarm.
 
+use breakwater_resources::{Budget, Evaluator, Limits};
 use std::cell::Cell;
 
-/// A step is one data point that is read, copied or computed.
-const REQUEST_STEPS_MAX: usize = 30_000_000;
-/// Alarms are evaluated one after another, every minute.
-const ALARM_STEPS_MAX: usize = 5_000_000;
-/// In memory at the same time, at about 20 bytes each: 60 times what one response can hold.
+/// In memory at the same time: 60 times what one response can hold.
 const POINTS_MAX: usize = 6_000_000;
+const POINT_BYTES: usize = 20;
 
-pub struct Budget {
-    steps_left: Cell<usize>,
-    points: Cell<usize>,
-    is_exceeded: Cell<bool>,
+/// A step is one data point that is read, copied or computed.
+const fn limits(steps: usize) -> Limits {
+    Limits { steps, bytes: POINTS_MAX * POINT_BYTES }
 }
 
-impl Budget {
-    pub fn new(steps: usize) -> Budget {
-        Budget { steps_left: Cell::new(steps), points: Cell::new(0), is_exceeded: Cell::new(false) }
-    }
+pub const REQUEST: Evaluator = Evaluator::new("cloudwatch.metric_data").with_limits(limits(30_000_000));
+/// All alarms are evaluated every minute.
+pub const ALARM: Evaluator = Evaluator::new("cloudwatch.alarm").with_limits(limits(5_000_000));
 
-    pub fn for_request() -> Budget {
-        Budget::new(REQUEST_STEPS_MAX)
-    }
+/// An evaluation's budget, counted in data points.
+pub struct PointBudget<'b> {
+    budget: &'b Budget,
+    points: Cell<usize>,
+}
 
-    pub fn for_alarm() -> Budget {
-        Budget::new(ALARM_STEPS_MAX)
-    }
+fn too_many_points<E>(_: E) -> String {
+    "too many data points to compute. Use fewer metrics or expressions, a shorter time range or a longer period"
+        .to_owned()
+}
 
-    pub fn is_exceeded(&self) -> bool {
-        self.is_exceeded.get()
+impl<'b> PointBudget<'b> {
+    pub fn new(budget: &'b Budget) -> PointBudget<'b> {
+        PointBudget { budget, points: Cell::new(0) }
     }
 
     /// Fails from the first excess on.
     pub fn spend(&self, steps: usize) -> Result<(), String> {
-        match self.steps_left.get().checked_sub(steps) {
-            Some(left) if !self.is_exceeded() => {
-                self.steps_left.set(left);
-                Ok(())
-            }
-            _ => {
-                self.is_exceeded.set(true);
-                Err("too many data points to compute. Use fewer metrics or expressions, a shorter time range or a longer period".to_owned())
-            }
-        }
+        self.budget.charge(steps).map_err(too_many_points)
     }
 
     /// Call this before that many points are created.
     pub fn reserve(&self, points: usize) -> Result<(), String> {
-        self.points.set(self.points.get().saturating_add(points));
-        if self.points.get() > POINTS_MAX {
-            self.is_exceeded.set(true);
-        }
+        self.hold(self.points.get().saturating_add(points))?;
         self.spend(points)
     }
 
@@ -59,8 +47,12 @@ impl Budget {
         self.points.get()
     }
 
-    /// Intermediate results have been dropped, and this many points remain.
-    pub(super) fn release_to(&self, points: usize) {
+    /// Sets the number of points that are in memory, as after intermediate results have been dropped.
+    pub(super) fn hold(&self, points: usize) -> Result<(), String> {
+        let before = self.points.get();
+        self.budget.reserve(points.saturating_sub(before).saturating_mul(POINT_BYTES)).map_err(too_many_points)?;
+        self.budget.release(before.saturating_sub(points) * POINT_BYTES);
         self.points.set(points);
+        Ok(())
     }
 }

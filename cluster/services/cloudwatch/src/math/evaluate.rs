@@ -53,7 +53,8 @@ pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<Val
     let (budget, before) = (scope.budget, scope.budget.reserved());
     let apply = |operator, left: Value, right: Value| {
         budget.reserve(combined_size(&left, &right))?;
-        combine(operator, left, right).inspect(|value| budget.release_to(before + value.size()))
+        let value = combine(operator, left, right)?;
+        budget.hold(before + value.size()).map(|()| value)
     };
     budget.spend(1)?;
     let value = match expression {
@@ -87,7 +88,7 @@ pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<Val
             functions::call(name, arguments, scope)?
         }
     };
-    budget.release_to(before + value.size());
+    budget.hold(before + value.size())?;
     Ok(value)
 }
 

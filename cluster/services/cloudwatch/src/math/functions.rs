@@ -304,15 +304,17 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &Scope<'_>) -> Comp
 mod tests {
     use super::super::evaluate::evaluate;
     use super::super::scope::tests::Minutes;
-    use super::super::{Budget, parse};
+    use super::super::{PointBudget, REQUEST, parse};
     use super::*;
+    use breakwater_resources::Budget;
 
     fn line(label: &str, points: &[(i64, f64)]) -> Line {
         Line { label: label.to_owned(), period_s: 60, points: points.iter().copied().collect() }
     }
 
     fn value(text: &str) -> Computed {
-        let budget = Budget::for_request();
+        let budget = Budget::new(REQUEST.limits);
+        let budget = PointBudget::new(&budget);
         let mut scope = Scope::new(&Minutes(3), &budget);
         scope.add_metric("a", line("a", &[(0, 1.0), (60, 2.0), (120, 3.0)]));
         scope.add_metric("b", line("b", &[(0, 10.0), (120, 0.0)]));

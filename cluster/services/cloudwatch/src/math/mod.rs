@@ -1,4 +1,4 @@
-//! Metric math: [`parse`] parses an expression, and a [`Scope`] computes expressions over series within a [`Budget`].
+//! Metric math: [`parse`] parses an expression, and a [`Scope`] computes expressions over series within a [`PointBudget`].
 
 mod budget;
 mod evaluate;
@@ -6,7 +6,7 @@ mod functions;
 mod parse;
 mod scope;
 
-pub use budget::Budget;
+pub use budget::{ALARM, PointBudget, REQUEST};
 pub use evaluate::{Line, Value};
 pub use parse::{Expression, parse};
 pub use scope::{Scope, Source};

@@ -1,6 +1,6 @@
 //! The metrics and expressions of one request, which refer to each other by id.
 
-use super::budget::Budget;
+use super::budget::PointBudget;
 use super::evaluate::{Line, Value, evaluate};
 use super::parse::Expression;
 use std::collections::{HashMap, HashSet};
@@ -14,7 +14,7 @@ pub trait Source {
         expression: &str,
         statistic: &str,
         period_s: Option<i64>,
-        budget: &Budget,
+        budget: &PointBudget<'_>,
     ) -> Result<Vec<Line>, String>;
     /// The time range of the points that FILL and TIME_SERIES create, and the period of those of TIME_SERIES.
     fn times(&self) -> (Range<i64>, i64);
@@ -25,7 +25,7 @@ const TIMES_MAX: usize = 100_800;
 
 pub struct Scope<'q> {
     pub(super) source: &'q dyn Source,
-    pub(super) budget: &'q Budget,
+    pub(super) budget: &'q PointBudget<'q>,
     /// They are in the order in which METRICS returns them.
     metric_ids: Vec<&'q str>,
     expressions: HashMap<&'q str, &'q Expression>,
@@ -33,7 +33,7 @@ pub struct Scope<'q> {
 }
 
 impl<'q> Scope<'q> {
-    pub fn new(source: &'q dyn Source, budget: &'q Budget) -> Self {
+    pub fn new(source: &'q dyn Source, budget: &'q PointBudget<'q>) -> Self {
         Scope { source, budget, metric_ids: Vec::new(), expressions: HashMap::new(), values: HashMap::new() }
     }
 
@@ -110,14 +110,15 @@ pub(super) type Times = std::iter::Take<std::iter::StepBy<Range<i64>>>;
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::parse;
+    use super::super::{REQUEST, parse};
     use super::*;
+    use breakwater_resources::Budget;
 
     /// Minutes from time 0 on, and no metrics to search.
     pub struct Minutes(pub i64);
 
     impl Source for Minutes {
-        fn search(&self, _: &str, _: &str, _: Option<i64>, _: &Budget) -> Result<Vec<Line>, String> {
+        fn search(&self, _: &str, _: &str, _: Option<i64>, _: &PointBudget<'_>) -> Result<Vec<Line>, String> {
             Ok(vec![])
         }
         fn times(&self) -> (Range<i64>, i64) {
@@ -130,7 +131,9 @@ pub(super) mod tests {
         let compute = move || {
             let queries: Vec<_> =
                 texts.iter().enumerate().map(|(n, text)| (format!("e{n}"), parse(text).unwrap())).collect();
-            let (source, budget) = (Minutes(minutes), Budget::for_request());
+            let source = Minutes(minutes);
+            let budget = Budget::new(REQUEST.limits);
+            let budget = PointBudget::new(&budget);
             let mut scope = Scope::new(&source, &budget);
             for (id, expression) in &queries {
                 scope.add_expression(id, expression);

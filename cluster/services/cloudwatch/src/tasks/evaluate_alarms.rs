@@ -7,13 +7,14 @@ use crate::alarms::record::{ALARM, ALARMS, Alarm, Definition, State};
 use crate::alarms::transition::{NewState, StoredAlarm, change_state, update_suppression};
 use crate::context::{Context, Reader};
 use crate::get_metric_data::Queries;
-use crate::math::Budget;
+use crate::math::{self, PointBudget};
 use crate::metric::{metric_name, unit};
 use crate::period::Window;
 use crate::statistic::Statistic;
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
-use breakwater_resources::{Pass, Task, TaskError, crash_guard};
+use breakwater_resources::{Budget, Pass, Task, TaskError, crash_guard};
+use futures::StreamExt;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ const MINUTE_S: i64 = 60;
 /// Nodes publish metrics at the end of each minute, and alarms are evaluated this much later.
 const ARRIVAL_DELAY_S: i64 = 5;
 const DAY_S: i64 = 86_400;
+const CONCURRENCY_MAX: usize = 16;
 
 /// Returns an alarm's evaluation interval, and its delay after a full minute, in seconds.
 fn schedule(definition: &Definition) -> (i64, i64) {
@@ -69,7 +71,7 @@ fn observe(
         }
     } else {
         let queries = Queries::parse(&reader.account, definition.metrics.clone(), start_s, end_s)?;
-        let found = queries.run(reader, budget)?;
+        let found = queries.run(reader, &PointBudget::new(budget))?;
         values.extend(found.into_iter().flat_map(|found| found.line.points).map(|(at, value)| (at, (value, 1.0))));
     }
     let starts = (1..=count).map(|k| end_s - period_s * i64::try_from(k).unwrap_or(1));
@@ -92,22 +94,20 @@ fn last_boundary_s(reader: &Reader, definition: &Definition) -> i64 {
 }
 
 /// Returns the start and the value of the last period with data. A composite alarm has none.
-pub fn latest_value(reader: &Reader, alarm: &Alarm) -> Result<Option<(i64, f64)>, AwsError> {
+pub fn latest_value(reader: &Reader, alarm: &Alarm, budget: &Budget) -> Result<Option<(i64, f64)>, AwsError> {
     let definition = alarm.definition().map_err(AwsError::internal)?;
     let Some(condition) = Condition::of(&definition) else { return Ok(None) };
-    let observed =
-        observe(reader, &definition, &condition, last_boundary_s(reader, &definition), &Budget::for_alarm())?;
+    let observed = observe(reader, &definition, &condition, last_boundary_s(reader, &definition), budget)?;
     Ok(observed.periods.into_iter().find_map(|(start_s, found)| Some((start_s, found?.0))))
 }
 
 /// Returns the new state of a metric alarm, if it changes.
-fn evaluate(reader: &Reader, alarm: &Alarm) -> Result<Option<NewState>, AwsError> {
+fn evaluate(reader: &Reader, alarm: &Alarm, budget: &Budget) -> Result<Option<NewState>, AwsError> {
     let definition = alarm.definition().map_err(AwsError::internal)?;
     let condition = Condition::of(&definition).ok_or_else(|| AwsError::internal("an alarm without a condition"))?;
-    let budget = Budget::for_alarm();
-    let observed = match observe(reader, &definition, &condition, last_boundary_s(reader, &definition), &budget) {
+    let observed = match observe(reader, &definition, &condition, last_boundary_s(reader, &definition), budget) {
         // A retry would fail too, so the owner must see that the alarm doesn't work.
-        Err(e) if budget.is_exceeded() => {
+        Err(e) if budget.exceeded().is_some() => {
             let (state, reason) = (State::InsufficientData, format!("Insufficient Data: {}.", e.message));
             return Ok((state != alarm.state).then(|| NewState { state, reason, reason_data: String::new() }));
         }
@@ -152,6 +152,21 @@ impl Task for EvaluateAlarms {
     }
 }
 
+/// Returns the key and the new state of an alarm, if it changes.
+async fn new_state(reader: Reader, (key, alarm, revision): (Vec<u8>, Alarm, u64)) -> Option<(Vec<u8>, NewState)> {
+    let name = alarm.name.clone();
+    let scope = alarm.scope.clone();
+    let work = move |budget: &Budget| evaluate(&reader.for_account(&alarm.scope.account), &alarm, budget);
+    let evaluation = breakwater_resources::evaluate(&math::ALARM, &scope, work);
+    match crash_guard::run("task.alarm", &key, revision, evaluation).await? {
+        Ok(Ok(new)) => Some((key, new?)),
+        Ok(Err(e)) | Err(e) => {
+            tracing::warn!(alarm = name, error = %e, "failed to evaluate alarm, will retry");
+            None
+        }
+    }
+}
+
 async fn metric_alarms(
     ctx: &Context,
     all: &AlarmsByKey,
@@ -170,20 +185,8 @@ async fn metric_alarms(
     let Some((_, first, _)) = due.first() else { return Ok(()) };
     let reader = ctx.reader(&first.scope.account).await?;
     evaluated.extend(intervals);
-    let changes = tokio::task::spawn_blocking(move || {
-        let change = |(key, alarm, revision): (Vec<u8>, Alarm, u64)| {
-            let reader = reader.for_account(&alarm.scope.account);
-            match crash_guard::run_blocking("task.alarm", &key, revision, || evaluate(&reader, &alarm))? {
-                Ok(new) => Some((key, new?)),
-                Err(e) => {
-                    tracing::warn!(alarm = alarm.name, error = %e, "failed to evaluate alarm, will retry");
-                    None
-                }
-            }
-        };
-        due.into_iter().filter_map(change).collect::<Vec<_>>()
-    });
-    for (key, new) in changes.await.map_err(TaskError::other)? {
+    let changes = futures::stream::iter(due).map(|due| new_state(reader.clone(), due)).buffered(CONCURRENCY_MAX);
+    for (key, new) in changes.collect::<Vec<_>>().await.into_iter().flatten() {
         let Some(stored) = all.get(&key) else { continue };
         let written = change_state(ctx, stored, new, false).await;
         if let Err(e) = &written {
