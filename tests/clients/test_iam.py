@@ -604,6 +604,20 @@ def test_entities_and_their_errors(iam):
     assert outcome(iam.get_user, UserName=user) == "NoSuchEntity"
 
 
+def test_responses_have_the_members_that_aws_has(iam):
+    of_ec2 = policy({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": "ec2.amazonaws.com"}})
+    role = iam.create_role(RoleName=name("role"), AssumeRolePolicyDocument=of_ec2)["Role"]
+    assert set(role) == {"Arn", "AssumeRolePolicyDocument", "CreateDate", "Path", "RoleId", "RoleName"}
+    assert set(iam.get_role(RoleName=role["RoleName"])["Role"]) == {*role, "MaxSessionDuration", "RoleLastUsed"}
+    iam.delete_role(RoleName=role["RoleName"])
+
+    created = iam.create_policy(PolicyName=name("policy"), PolicyDocument=policy(allow("s3:GetObject", "*")))["Policy"]
+    assert "Tags" not in created
+    assert iam.get_policy(PolicyArn=created["Arn"])["Policy"] == {**created, "Tags": []}
+    iam.delete_policy(PolicyArn=created["Arn"])
+    assert iam.get_policy(PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")["Policy"]["Tags"] == []
+
+
 def test_lists_come_in_pages(iam):
     path = f"/{uuid.uuid4().hex[:8]}/"
     names = sorted(name("page") for _ in range(5))

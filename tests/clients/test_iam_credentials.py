@@ -99,6 +99,7 @@ def test_server_certificates(iam, session, made):
     iam.delete_server_certificate(ServerCertificateName=new)
     assert outcome(iam.delete_server_certificate, ServerCertificateName=new) == "NoSuchEntity"
     iam.upload_server_certificate(ServerCertificateName=one, CertificateBody=made["ec.pem"], PrivateKey=made["ec.key"])
+    assert iam.get_server_certificate(ServerCertificateName=one)["ServerCertificate"]["Tags"] == []
     iam.delete_server_certificate(ServerCertificateName=one)
 
 

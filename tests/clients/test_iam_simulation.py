@@ -31,6 +31,7 @@ def test_statements_that_decide_are_named_with_their_place(iam):
     assert decisions(answer) == ["allowed", "explicitDeny", "allowed"]
     first, second, third = answer["EvaluationResults"]
     assert first["EvalResourceName"] == TABLE and first["MissingContextValues"] == []
+    assert first["EvalDecisionDetails"] == {}
     assert first["MatchedStatements"][0] == {
         "SourcePolicyId": "PolicyInputList.1", "SourcePolicyType": "none",
         "StartPosition": {"Line": 3, "Column": 16}, "EndPosition": {"Line": 7, "Column": 4}}

@@ -115,6 +115,15 @@ pub fn role(account: &AccountId, role: &Role, whole: bool) -> Value {
     shape
 }
 
+/// The response to a creation has no `MaxSessionDuration`.
+pub fn created_role(account: &AccountId, created: &Role) -> Value {
+    let mut shape = role(account, created, true);
+    if let Value::Object(members) = &mut shape {
+        members.remove("MaxSessionDuration");
+    }
+    shape
+}
+
 pub fn instance_profile(account: &AccountId, profile: &InstanceProfile, its_role: Option<&Role>) -> Value {
     let roles: Vec<Value> = its_role.map(|its_role| role(account, its_role, false)).into_iter().collect();
     let mut shape = json!({

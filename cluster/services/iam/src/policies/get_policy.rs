@@ -26,10 +26,17 @@ impl Operation for GetPolicy {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let arn = check::required(request.policy_arn.as_deref(), "policyArn")?;
-        if let Some(policy) = aws_managed(arn) {
-            return Ok(json!({"Policy": shapes::aws_policy(policy, &ctx.usage(call), true)}));
+        let mut shape = match aws_managed(arn) {
+            Some(policy) => shapes::aws_policy(policy, &ctx.usage(call), true),
+            None => {
+                let policy = ctx.policy(call, arn).await?;
+                shapes::policy(&call.principal.account, &policy.record, &ctx.usage(call), true)
+            }
+        };
+        // Unlike GetUser and GetRole, it has the member also without tags.
+        if shape["Tags"].is_null() {
+            shape["Tags"] = json!([]);
         }
-        let policy = ctx.policy(call, arn).await?;
-        Ok(json!({"Policy": shapes::policy(&call.principal.account, &policy.record, &ctx.usage(call), true)}))
+        Ok(json!({"Policy": shape}))
     }
 }

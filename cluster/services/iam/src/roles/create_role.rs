@@ -87,7 +87,7 @@ impl Operation for CreateRole {
             if ctx.find::<Role>(call, key.clone()).await?.is_some() {
                 return Err(errors::exists("Role", name));
             }
-            let answer = json!({"Role": shapes::role(account, &role, true)});
+            let answer = json!({"Role": shapes::created_role(account, &role)});
             attach.compares.push(Compare::Absent(key.clone()));
             attach.ops.push(put(key, &role)?);
             attach.ops.push(put(trusted::key(account, name), &ids)?);

@@ -35,9 +35,7 @@ impl Operation for GetServerCertificate {
         if certificate.has_chain {
             shape["CertificateChain"] = text(ctx, call, &chain_key(account, &certificate.id)).await?.into();
         }
-        if !certificate.tags.is_empty() {
-            shape["Tags"] = shapes::tags(&certificate.tags);
-        }
+        shape["Tags"] = shapes::tags(&certificate.tags);
         Ok(json!({ "ServerCertificate": shape }))
     }
 }

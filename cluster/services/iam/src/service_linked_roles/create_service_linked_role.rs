@@ -99,7 +99,7 @@ impl Operation for CreateServiceLinkedRole {
                 boundary: None,
                 tags: BTreeMap::new(),
             };
-            let response = json!({"Role": shapes::role(account, &role, true)});
+            let response = json!({"Role": shapes::created_role(account, &role)});
             Ok(Change { compares: vec![Compare::Absent(key.clone())], ops: vec![put(key, &role)?], response })
         })
         .await

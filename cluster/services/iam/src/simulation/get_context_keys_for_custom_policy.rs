@@ -1,6 +1,7 @@
 //! GetContextKeysForCustomPolicy: the condition keys that policies look at.
 
 use super::input::Input;
+use super::questions::SIMULATION;
 use crate::prelude::*;
 use breakwater_policy::context_keys;
 
@@ -14,14 +15,14 @@ pub struct Request {
 }
 
 /// Each once, in order. Documents may be long: they are read off the runtime's threads.
-pub async fn keys(known: Vec<Input>, given: Vec<String>) -> Result<Value, AwsError> {
-    let read = move || {
+pub async fn keys(call: &Call, known: Vec<Input>, given: Vec<String>) -> Result<Value, AwsError> {
+    let read = move |_: &_| {
         let mut inputs = known;
         inputs.extend(Input::list("PolicyInputList", &given)?);
         let keys = context_keys(inputs.iter().flat_map(|input| &input.policy.statements));
         Ok(json!({ "ContextKeyNames": keys }))
     };
-    tokio::task::spawn_blocking(read).await.map_err(AwsError::internal)?
+    breakwater_resources::evaluate(&SIMULATION, &call.scope, read).await?
 }
 
 impl Operation for GetContextKeysForCustomPolicy {
@@ -38,11 +39,11 @@ impl Operation for GetContextKeysForCustomPolicy {
         vec![Arn::raw("*".to_owned())]
     }
 
-    async fn handle(_ctx: &Arc<Context>, _call: &Call, request: Request) -> Result<Value, AwsError> {
+    async fn handle(_ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let Some(documents) = request.policy_input_list else {
             check::required(None, "policyInputList")?;
             return Ok(json!({}));
         };
-        keys(Vec::new(), documents).await
+        keys(call, Vec::new(), documents).await
     }
 }

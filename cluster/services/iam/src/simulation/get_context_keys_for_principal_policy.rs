@@ -31,6 +31,6 @@ impl Operation for GetContextKeysForPrincipalPolicy {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let arn = check::required(request.policy_source_arn.as_deref(), "policySourceArn")?;
         let inputs = Source::find(ctx, call, arn).await?.identity;
-        keys(inputs, request.policy_input_list.unwrap_or_default()).await
+        keys(call, inputs, request.policy_input_list.unwrap_or_default()).await
     }
 }

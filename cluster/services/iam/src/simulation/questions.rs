@@ -6,11 +6,13 @@ use breakwater_aws::query::ENTRIES;
 use breakwater_policy::{
     Caller, Effect, Layer, Named, Outcome, Place, Question, Sources, Why, decide, deciding, matching, missing_keys,
 };
+use breakwater_resources::{Budget, Evaluator, evaluate};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long one page is worked on: what it lacks then, the next one has.
 const PATIENCE: Duration = Duration::from_secs(2);
+pub const SIMULATION: Evaluator = Evaluator::new("iam.simulation");
 
 pub struct Simulation {
     pub identity: Vec<Input>,
@@ -40,11 +42,11 @@ fn decision_word(effects: &[Effect]) -> &'static str {
 
 impl Simulation {
     /// Results from the `start`th on, at most `max`, off the runtime's threads: what is asked may be much.
-    pub async fn page(self, start: usize, max: usize) -> Result<Value, AwsError> {
-        tokio::task::spawn_blocking(move || self.results(start, max)).await.map_err(AwsError::internal)?
+    pub async fn page(self, call: &Call, start: usize, max: usize) -> Result<Value, AwsError> {
+        evaluate(&SIMULATION, &call.scope, move |budget| self.results(start, max, budget)).await?
     }
 
-    fn results(&self, start: usize, max: usize) -> Result<Value, AwsError> {
+    fn results(&self, start: usize, max: usize, budget: &Budget) -> Result<Value, AwsError> {
         let end = self.deadline.min(Instant::now() + PATIENCE);
         let numbers: Vec<String> = (0..self.identity.len().max(1)).map(|n| n.to_string()).collect();
         let identity = numbered(&self.identity, &numbers);
@@ -64,6 +66,8 @@ impl Simulation {
             // A page has one result at least, or nobody would get further.
             let until = if results.is_empty() { self.deadline } else { end };
             match self.result(action, resource, &sources, until) {
+                // Each result can name every statement, so the page also ends when it is too large.
+                Some(result) if budget.reserve_copy(&result).is_err() && !results.is_empty() => break,
                 Some(result) => results.push(result),
                 None if results.is_empty() => {
                     return Err(errors::unavailable("a simulation took longer than its request may"));
@@ -147,6 +151,10 @@ impl Simulation {
             });
             extend(&mut specific, &more);
             result["ResourceSpecificResults"] = json!([specific]);
+        }
+        if resource != "*" {
+            // Within one account it is empty.
+            result["EvalDecisionDetails"] = json!({ENTRIES: {}});
         }
         extend(&mut result, &more);
         Some(result)

@@ -40,6 +40,6 @@ impl Operation for SimulateCustomPolicy {
             known.set("aws:PrincipalArn", caller.arn.as_str());
         }
         let (simulation, start, max) = request.simulation(call, identity, boundary, caller, known)?;
-        simulation.page(start, max).await
+        simulation.page(call, start, max).await
     }
 }

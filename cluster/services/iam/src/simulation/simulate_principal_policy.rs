@@ -54,6 +54,6 @@ impl Operation for SimulatePrincipalPolicy {
         identity.extend(asked.policies()?);
         let boundary = asked.boundary()?.or(source.boundary);
         let (simulation, start, max) = asked.simulation(call, identity, boundary, caller, known)?;
-        simulation.page(start, max).await
+        simulation.page(call, start, max).await
     }
 }
