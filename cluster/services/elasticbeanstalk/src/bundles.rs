@@ -5,11 +5,16 @@ use crate::instance_protocol::Object;
 use crate::{CALLER, Context};
 use breakwater_aws::{AwsError, Call, Principal};
 use breakwater_beanstalk_configuration::{Bundle, CheckError};
-use breakwater_resources::{Connection, ServiceRequest};
+use breakwater_resources::{Connection, Evaluator, ServiceRequest, evaluate};
+use breakwater_types::Scope;
+use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+const BUNDLE: Evaluator = Evaluator::new("elasticbeanstalk.bundle");
 
 /// The principal whose permissions apply.
 pub struct Reader {
@@ -70,15 +75,33 @@ pub async fn head(ctx: &Context, reader: &Reader, object: &Object) -> Result<Hea
 }
 
 /// Checks a bundle. An error with a status below 500 is the user's, and its message suits an event.
-pub async fn read(ctx: &Context, reader: &Reader, object: &Object) -> Result<Bundle, AwsError> {
+pub async fn read(ctx: &Context, scope: &Scope, reader: &Reader, object: &Object) -> Result<Bundle, AwsError> {
     let Head { content_length, e_tag } = head(ctx, reader, object).await?;
-    let read_range = |Range { start, end }: Range<u64>| {
+    let (requests, mut requested) = mpsc::unbounded_channel();
+    let request_range = move |range: Range<u64>| {
+        let (sender, receiver) = oneshot::channel();
+        // If nobody receives it, the check fails as the sender is dropped.
+        let _ = requests.send((range, sender));
+        receiver
+    };
+    // The check runs on the pool of evaluations, and returns here for each read, so that it holds no thread meanwhile.
+    let mut check = Bundle::check(content_length, request_range).boxed();
+    loop {
+        let advance = move |_: &_| ((&mut check).now_or_never(), check);
+        let outcome;
+        // A full queue is not the bundle's fault.
+        (outcome, check) = evaluate(&BUNDLE, scope, advance).await.map_err(AwsError::unavailable)?;
+        if let Some(outcome) = outcome {
+            return outcome.map_err(|error| match error {
+                CheckError::Read(error) => AwsError::internal(error),
+                CheckError::Invalid(error) => invalid(error.0),
+            });
+        }
+        let (Range { start, end }, sender) = requested.try_recv().map_err(AwsError::internal)?;
         let range = format!("bytes={start}-{}", end - 1);
         let input = json!({"Bucket": object.bucket, "Key": object.key, "Range": range, "IfMatch": e_tag});
-        ctx.platform.gateway.get_object(reader.request("GetObject", input), (end - start) as usize)
-    };
-    Bundle::check(content_length, read_range).await.map_err(|error| match error {
-        CheckError::Read(error) => unreadable(object, error),
-        CheckError::Invalid(error) => invalid(error.0),
-    })
+        let bytes = ctx.platform.gateway.get_object(reader.request("GetObject", input), (end - start) as usize).await;
+        // The check holds the receiver.
+        let _ = sender.send(bytes.map_err(|error| unreadable(object, error))?);
+    }
 }

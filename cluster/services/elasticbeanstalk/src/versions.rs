@@ -159,7 +159,7 @@ impl CreateRequest {
         if !self.process {
             return Ok(None);
         }
-        match bundles::read(ctx, &reader, &source).await {
+        match bundles::read(ctx, &call.scope, &reader, &source).await {
             Ok(_) => Ok(None),
             Err(error) if error.status < 500 => Ok(Some(error.message.into_owned())),
             Err(error) => Err(error),

@@ -80,7 +80,7 @@ impl ReleaseChange {
             version.record.check_deployable()?;
             version_unchanged = Some(version.unchanged());
             let bundle = match &version.record.source {
-                Some(source) => bundles::read(ctx, &Reader::caller(call), source).await?,
+                Some(source) => bundles::read(ctx, &call.scope, &Reader::caller(call), source).await?,
                 None => Bundle::default(),
             };
             (release.version_label, release.extensions) = (Some(label.clone()), bundle.to_json());
