@@ -82,7 +82,8 @@ def test_metadata_and_policies_are_changes_and_nothing_else_is(stack):
     assert stack.create(template("one")) == "CREATE_COMPLETE"
     arn = change_set(stack, template("one"))
     same = stack.client.describe_change_set(ChangeSetName=arn, IncludePropertyValues=True)
-    assert (same["Status"], same["StatusReason"], same["Changes"]) == ("FAILED", "No updates are to be performed.", [])
+    assert (same["Status"], same["Changes"]) == ("FAILED", [])
+    assert same["StatusReason"].startswith("The submitted information didn't contain changes.")
     arn = change_set(stack, template("two", B=parameter("x") | {"UpdateReplacePolicy": "Retain"}))
     listed = changes(stack, arn, IncludePropertyValues=True)
     assert {logical: one["Scope"] for logical, one in listed.items()} == {"A": ["Metadata"], "B": ["UpdateReplacePolicy"]}

@@ -1,4 +1,4 @@
-"""A nested stack is created, updated, rolled back and deleted while its leader fails at every step."""
+"""Stacks are created, updated, rolled back and deleted while their leader fails."""
 
 import functools
 import json
@@ -8,6 +8,7 @@ import pytest
 from calls import until
 from ec2_lab import long_only
 from nested_stacks import CHILD, parent, upload
+from stack_templates import resource, role
 
 TIMEOUT_S = 900
 CONTROL_NODES = ["control-node-a1", "control-node-b1", "control-node-c1"]
@@ -67,3 +68,34 @@ def test_no_resource_exists_twice_and_none_is_left(region, faults):
     assert retried(resources) == []
     if "crash" in faults:
         assert sum(region.status()[host]["restarts"] for host in CONTROL_NODES) >= 50
+
+
+@long_only
+@pytest.mark.no_retry
+def test_a_hundred_resources_are_created_and_deleted_through_elections(region):
+    region.up()
+    stacks, iam = region.client("cloudformation"), region.client("iam")
+    resources = {f"Role{n}": role("ec2") for n in range(50)}
+    resources |= {f"Profile{n}": resource("IAM::InstanceProfile", Roles=[{"Ref": f"Role{n}"}]) for n in range(50)}
+
+    def status():
+        return retried(stacks.list_stacks)["StackSummaries"][0]["StackStatus"]
+
+    def run(operation, **request):
+        retried(lambda: operation(StackName="shop", ClientRequestToken=operation.__name__.replace("_", "-"), **request))
+        for _ in range(5):
+            leader = region.meta_leader()
+            region.chaos("kill", leader)
+            status()
+            region.chaos("start", leader)
+        return until(status, lambda status: "_IN_PROGRESS" not in status, TIMEOUT_S)
+
+    def roles_of_profiles():
+        return [len(profile["Roles"]) for profile in iam.list_instance_profiles()["InstanceProfiles"]]
+
+    body = json.dumps({"Resources": resources})
+    assert run(stacks.create_stack, TemplateBody=body, Capabilities=["CAPABILITY_IAM"]) == "CREATE_COMPLETE"
+    assert retried(roles_of_profiles) == [1] * 50
+    assert run(stacks.delete_stack) == "DELETE_COMPLETE"
+    assert retried(roles_of_profiles) == []
+    assert [one for one in retried(iam.list_roles)["Roles"] if one["RoleName"].startswith("shop-")] == []

@@ -1,9 +1,12 @@
 """CloudFormation: the members of requests take effect, retries succeed, and templates written for AWS work."""
 
+import json
+
 import pytest
+from botocore.exceptions import ClientError
 from calls import outcome
 from identities import name
-from stack_templates import Stack, resource
+from stack_templates import Stack, resource, role
 
 # Parameter Store refuses this type, so the resource fails.
 FAILING = resource("SSM::Parameter", Type="Unknown", Value="1")
@@ -139,3 +142,136 @@ def test_retries_with_the_same_token_succeed(stack):
     assert (outcomes, stack.wait()) == (["OK", "OK", "InvalidChangeSetStatus"], "UPDATE_COMPLETE")
     statuses = [event["ResourceStatus"] for event in stack.events() if event["LogicalResourceId"] == stack.name]
     assert statuses.count("UPDATE_IN_PROGRESS") == 2
+
+
+def refusal(call, **request):
+    with pytest.raises(ClientError) as refused:
+        call(**request)
+    assert refused.value.response["Error"]["Code"] == "ValidationError"
+    return refused.value.response["Error"]["Message"]
+
+
+def attributes(**paths):
+    return {"Outputs": {key: {"Value": {"Fn::GetAtt": path.split(".")}} for key, path in paths.items()}}
+
+
+def test_a_name_from_a_parameter_is_the_resources_id(session, stack, request):
+    ssm, sns, source, real = session.client("ssm"), session.client("sns"), name("source"), name("real")
+    ssm.put_parameter(Name=source, Type="String", Value=real)
+    request.addfinalizer(lambda: ssm.delete_parameter(Name=source))
+    reference = f"{{{{resolve:ssm:{source}}}}}"
+    policy = {"Statement": [{"Effect": "Deny", "Action": "sns:*", "Resource": "*"}]}
+    resources = {
+        "Topic": resource("SNS::Topic", TopicName=reference),
+        "Bucket": resource("S3::Bucket", BucketName=f"{reference}-logs"),
+        "Role": role("ec2", RoleName=reference),
+        "Policy": resource("IAM::RolePolicy", RoleName={"Ref": "Role"}, PolicyName=reference, PolicyDocument=policy),
+    }
+    body = {"Resources": resources, **attributes(Name="Topic.TopicName", Arn="Topic.TopicArn", Logs="Bucket.Arn")}
+    assert stack.create(body) == "CREATE_COMPLETE", stack.reasons()
+    arn = stack.ids()["Topic"]
+    assert sns.get_topic_attributes(TopicArn=arn)["Attributes"]["TopicArn"] == arn
+    assert outputs(stack) == {"Name": real, "Arn": arn, "Logs": f"arn:aws:s3:::{real}-logs"}
+    assert stack.ids() == {"Topic": arn, "Bucket": f"{real}-logs", "Role": real, "Policy": f"{real}|{real}"}
+    ssm.put_parameter(Name=source, Value=name("other"), Overwrite=True)
+    assert stack.delete() == "DELETE_COMPLETE"
+    assert outcome(sns.get_topic_attributes, TopicArn=arn) == "NotFound"
+    assert outcome(session.client("iam").get_role, RoleName=real) == "NoSuchEntity"
+
+
+def test_a_secret_in_a_name_or_value_reaches_services_and_is_never_shown(session, request):
+    secrets, source, secret = session.client("secretsmanager"), name("source"), name("hidden")
+    secrets.create_secret(Name=source, SecretString=secret)
+    request.addfinalizer(lambda: secrets.delete_secret(SecretId=source, ForceDeleteWithoutRecovery=True))
+    stack, reference = Stack(session), f"{{{{resolve:secretsmanager:{source}}}}}"
+    request.addfinalizer(stack.remove)
+    resources = {
+        "Topic": resource("SNS::Topic", TopicName=reference),
+        "Role": role("ec2", RoleName=reference),
+        "Secret": resource("SecretsManager::Secret", Name=reference),
+        "Copy": parameter({"Fn::Sub": "${Topic.TopicName} ${Role.Arn}"}),
+    }
+    body = {"Resources": resources, **attributes(Name="Topic.TopicName", Role="Role.Arn", Value="Copy.Value")}
+    assert stack.create(body) == "CREATE_COMPLETE", stack.reasons()
+    arn = session.client("iam").get_role(RoleName=secret)["Role"]["Arn"]
+    assert session.client("ssm").get_parameter(Name=stack.ids()["Copy"])["Parameter"]["Value"] == f"{secret} {arn}"
+    assert outputs(stack)["Name"] == reference
+    # The service's error repeats the value.
+    resources["Refused"] = resource("IAM::InstanceProfile", Roles=[f"{reference}-missing"])
+    assert stack.update(body) == "UPDATE_ROLLBACK_COMPLETE"
+    assert secret not in json.dumps([stack.describe(), stack.events(), stack.ids()], default=str)
+
+
+KEEP = {
+    "Parameters": {"Keep": {"Type": "String", "Default": "no"}},
+    "Conditions": {"Kept": {"Fn::Equals": [{"Ref": "Keep"}, "yes"]}},
+}
+YES = [{"ParameterKey": "Keep", "ParameterValue": "yes"}]
+
+
+def test_a_function_chooses_the_deletion_policy_without_a_transform(session, stack):
+    def body(policy):
+        resources = {
+            "Kept": parameter() | {"DeletionPolicy": {"Fn::If": ["Kept", policy, "Delete"]}},
+            "Gone": parameter() | {"DeletionPolicy": {"Fn::If": ["Kept", {"Ref": "AWS::NoValue"}, "Retain"]}},
+        }
+        return {**KEEP, "Resources": resources}
+
+    for policy, message in [("Keep", "Unrecognized DeletionPolicy"), ("Snapshot", "does not support deletion policy")]:
+        assert message in refusal(stack.client.create_stack, **stack.request(body(policy), Parameters=YES))
+    assert stack.create(body("Retain")) == "CREATE_COMPLETE"
+    assert stack.update(body("Retain"), Parameters=YES) == "UPDATE_COMPLETE"
+    ids = stack.ids()
+    assert stack.delete() == "DELETE_COMPLETE"
+    assert session.client("ssm").delete_parameters(Names=list(ids.values()))["DeletedParameters"] == [ids["Kept"]]
+
+
+def test_a_reference_to_a_resource_whose_condition_is_false_is_refused(stack):
+    def body(value, **sections):
+        return {**KEEP, "Resources": {"A": parameter(value), "Off": parameter() | {"Condition": "Kept"}}, **sections}
+
+    def message(template):
+        return refusal(stack.client.create_stack, **stack.request(template))
+
+    unresolved = "Template format error: Unresolved resource dependencies [Off] in the {} block of the template"
+    for value in ({"Ref": "Off"}, {"Fn::GetAtt": ["Off", "Value"]}, {"Fn::Sub": "${AWS::Region}${Off}"}):
+        assert message(body(value)) == unresolved.format("Resources")
+    assert message(body("1", Outputs={"O": {"Value": {"Fn::Sub": "${A}${Off}"}}})) == unresolved.format("Outputs")
+    missing_key = body({"Fn::FindInMap": ["M", "x", "b"]}, Mappings={"M": {"a": {"b": "c"}}})
+    assert message(missing_key) == "Template error: Unable to get mapping for M::x::b"
+    assert stack.create(body({"Fn::If": ["Kept", {"Ref": "Off"}, "1"]})) == "CREATE_COMPLETE"
+
+
+def test_a_first_change_set_without_resources_creates_a_stack_with_the_members_of_aws(stack):
+    body = {
+        "Conditions": {"Never": {"Fn::Equals": ["a", "b"]}},
+        "Resources": {"A": parameter() | {"Condition": "Never"}},
+    }
+    request = {"StackName": stack.name, "ChangeSetName": "first"}
+    created = stack.client.create_change_set(**request, ChangeSetType="CREATE", TemplateBody=json.dumps(body))
+    stack.arn = created["StackId"]
+    change_set = stack.client.describe_change_set(**request)
+    assert (change_set["ExecutionStatus"], change_set["Changes"]) == ("AVAILABLE", [])
+    assert not {"Parameters", "Tags"} & set(change_set)
+    stack.client.execute_change_set(**request)
+    assert stack.wait() == "CREATE_COMPLETE"
+    always = {"StackId", "StackName", "StackStatus", "CreationTime", "LastUpdatedTime", "DisableRollback", "Tags"}
+    always |= {"DriftInformation", "NotificationARNs", "RollbackConfiguration"}
+    assert set(stack.describe()) == always | {"ChangeSetId", "EnableTerminationProtection"}
+    assert stack.delete() == "DELETE_COMPLETE"
+    assert set(stack.describe()) == always | {"DeletionTime"}
+
+
+def test_a_stack_under_review_can_be_created_and_keeps_its_outputs_when_deleted(stack):
+    body = template(Outputs={"O": {"Value": "1"}})
+    reviewed = stack.client.create_change_set(**stack.request(body), ChangeSetName="first", ChangeSetType="CREATE")
+    assert (stack.create(body), stack.arn) == ("CREATE_COMPLETE", reviewed["StackId"])
+    assert stack.client.describe_change_set(ChangeSetName=reviewed["Id"])["ExecutionStatus"] == "OBSOLETE"
+    detail = stack.client.describe_stack_resource(StackName=stack.name, LogicalResourceId="A")["StackResourceDetail"]
+    assert detail["Metadata"] == "{}"
+    for kind, message in [("Other", "Type not supported"), ("AWS::CloudWatch::Alarm", "ARN is incorrect")]:
+        triggers = {"RollbackTriggers": [{"Arn": "arn:aws:sns:us-east-1:111122223333:topic", "Type": kind}]}
+        assert message in refusal(stack.client.update_stack, **stack.request(body, RollbackConfiguration=triggers))
+    assert (stack.delete(), outputs(stack)) == ("DELETE_COMPLETE", {"O": "1"})
+    assert stack.create({"Resources": {"A": FAILING}}) == "ROLLBACK_COMPLETE"
+    assert "DeletionTime" in stack.describe()

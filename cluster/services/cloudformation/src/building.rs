@@ -1,76 +1,24 @@
 //! Brings a stack's resources to what its template requires. A resource starts when those that it needs are complete.
 
+mod inputs;
+
 use crate::comparison::Comparison;
-use crate::environment::{Environment, RegionState, mirrored, texts, values};
+use crate::environment::{RegionState, mirrored, texts, values};
+use crate::evaluation::read_template;
 use crate::execution::{Execution, Stop};
 use crate::gateway_dependencies::with_gateway_dependencies;
+use crate::imports;
 use crate::kinds::{self, Properties};
 use crate::prelude::*;
 use crate::record::Output;
-use crate::signals::CreationPolicy;
-use crate::update_policy::UpdatePolicy;
 use crate::worker::Workers;
-use crate::{imports, metadata, outputs};
-use breakwater_templates::{Budget, Resource, Scope, Template, Values};
+use breakwater_templates::{Policies, Resource, Template};
+use inputs::{Evaluated, Inputs};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// The limit of all resource properties of a stack. A record also holds those of replaced resources.
-const PROPERTIES_BYTES_MAX: usize = 256 << 10;
 /// The length of the random suffix of generated names.
 const SUFFIX_CHARS: usize = 12;
-
-/// A template with what its functions refer to.
-struct Inputs {
-    template: Template,
-    parameters: Values,
-    region: RegionState,
-    budget: Budget,
-    properties_bytes: usize,
-    metadata_bytes: usize,
-}
-
-impl Inputs {
-    fn evaluate<T>(&self, stack: &Stack, evaluate: impl FnOnce(&Scope<'_>) -> T) -> T {
-        let environment = Environment::new(stack, &self.region);
-        evaluate(&Scope::with_budget(&self.template, &self.parameters, &environment, &self.budget))
-    }
-
-    /// Earlier releases didn't evaluate metadata. An error in it must not block their resources, nor a rollback.
-    fn metadata(&mut self, stack: &Stack, name: &str) -> Result<Option<String>, Stop> {
-        let evaluated = self.evaluate(stack, |scope| metadata::evaluate(scope, &self.template.resources[name]));
-        let is_older = stack.resource(name).is_some_and(|deployed| stack.metadata(deployed).is_none());
-        match evaluated {
-            Ok(text) if self.metadata_bytes + text.len() <= metadata::BYTES_MAX => {
-                self.metadata_bytes += text.len();
-                Ok(Some(text))
-            }
-            _ if is_older || stack.is_rollback() => Ok(None),
-            Ok(_) => Err(Stop::Failed(format!("The resources' metadata has more than {} bytes.", metadata::BYTES_MAX))),
-            Err(e) => Err(e.into()),
-        }
-    }
-
-    fn creation_policy(&self, stack: &Stack, name: &str) -> Result<Option<CreationPolicy>, Stop> {
-        let Some(policy) = &self.template.resources[name].creation_policy else { return Ok(None) };
-        self.evaluate(stack, |scope| scope.resolve(policy))?.map_or(Ok(None), |policy| CreationPolicy::read(&policy))
-    }
-
-    /// Returns None if the resource's condition is false.
-    fn properties(&mut self, stack: &Stack, name: &str) -> Result<Option<Properties>, Stop> {
-        let resource = &self.template.resources[name];
-        let properties = self.evaluate(stack, |scope| {
-            scope.holds(resource.condition.as_deref())?.then(|| scope.properties(resource)).transpose()
-        })?;
-        self.properties_bytes += properties.as_ref().map_or(0, |properties| json!(properties).to_string().len());
-        match self.properties_bytes <= PROPERTIES_BYTES_MAX {
-            true => Ok(properties),
-            false => {
-                Err(Stop::Failed(format!("The resources' properties have more than {PROPERTIES_BYTES_MAX} bytes.")))
-            }
-        }
-    }
-}
 
 /// The progress of a build, by logical id.
 #[derive(Default)]
@@ -89,15 +37,15 @@ impl Execution {
     /// cleanup.
     pub async fn build(&mut self) -> Result<(), Stop> {
         self.assume_permissions().await?;
-        let template = with_gateway_dependencies(Template::read_stored(&self.stack.plan.template)?);
+        let read = |text: &str| Template::read_stored(text).map(with_gateway_dependencies);
+        let template = Arc::new(read_template(&self.stack.scope, &self.stack.plan.template, read).await?);
         let texts = texts(&self.client, &template, &self.stack.plan, &self.stack.options).await?;
         self.check_parameters(&template, &texts).await?;
         let parameters = values(&template, &texts);
         let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
         self.stack.description.clone_from(&template.description);
         let order = template.order()?;
-        let mut inputs =
-            Inputs { template, parameters, region, budget: Budget::default(), properties_bytes: 0, metadata_bytes: 0 };
+        let mut inputs = Inputs::new(template.clone(), parameters, region);
         let mut progress = Progress { waiting: order.clone(), ..Progress::default() };
         let (mut workers, mut failed) = (Workers::new(self), self.earlier_failures());
         loop {
@@ -108,7 +56,7 @@ impl Execution {
             if is_failing {
                 workers.cancel_creations();
             }
-            if self.start_ready(&mut inputs, &mut progress, &mut workers, is_failing) {
+            if self.start_ready(&mut inputs, &mut progress, &mut workers, is_failing).await {
                 continue;
             }
             match workers.next_finished(self).await? {
@@ -121,7 +69,7 @@ impl Execution {
             return Err(Stop::Failed(reason));
         }
         let is_removed = |deployed: &StackResource| {
-            !inputs.template.resources.contains_key(&deployed.logical) || progress.absent.contains(&deployed.logical)
+            !template.resources.contains_key(&deployed.logical) || progress.absent.contains(&deployed.logical)
         };
         let mut removed = self.stack.resources.iter().filter(|deployed| is_removed(deployed));
         if let Some(reason) = removed.find_map(|deployed| self.stack.policy_denial("Update:Delete", deployed)) {
@@ -133,7 +81,7 @@ impl Execution {
         }
         let position = |deployed: &StackResource| order.iter().position(|name| *name == deployed.logical);
         self.stack.resources.sort_by_key(|deployed| (!deployed.is_obsolete, position(deployed)));
-        let outputs = inputs.evaluate(&self.stack, |scope| outputs::of(&inputs.template, scope))?;
+        let outputs = inputs.outputs(&self.stack).await?;
         let duplicate = outputs.iter().find_map(|output| inputs.region.exporter(output.export.as_ref()?, &self.stack));
         if let Some((export, stack)) = duplicate {
             return Err(Stop::Failed(format!("Export with name {export} is already exported by stack {stack}.")));
@@ -169,7 +117,7 @@ impl Execution {
 
     /// Starts the resources whose dependencies are finished, and returns whether that caused the build's first error. While
     /// the build is failing, only what the previous leader began is resumed.
-    fn start_ready(
+    async fn start_ready(
         &mut self,
         inputs: &mut Inputs,
         progress: &mut Progress,
@@ -183,7 +131,12 @@ impl Execution {
                 progress.waiting.push(name);
                 continue;
             }
-            match self.start(inputs, &name, workers, is_failing) {
+            let started = match inputs.resource(&self.stack, &name).await {
+                Ok(Some(evaluated)) => self.start(&inputs.template, &name, evaluated, workers, is_failing),
+                Ok(None) => Ok(Started::Absent),
+                Err(stop) => Err(stop),
+            };
+            match started {
                 Ok(Started::Worker | Started::Skipped) => {}
                 Ok(Started::Unchanged) => drop(progress.finished.insert(name)),
                 Ok(Started::Absent) => {
@@ -195,7 +148,8 @@ impl Execution {
                     progress.waiting.extend(waiting);
                     return true;
                 }
-                Err(_) => {}
+                Err(Stop::Failed(_)) => {}
+                Err(Stop::Retry) => workers.interrupt(Stop::Retry),
             }
         }
         false
@@ -203,14 +157,14 @@ impl Execution {
 
     fn start(
         &mut self,
-        inputs: &mut Inputs,
+        template: &Template,
         name: &str,
+        evaluated: Evaluated,
         workers: &mut Workers,
         is_failing: bool,
     ) -> Result<Started, Stop> {
-        let Some(properties) = inputs.properties(&self.stack, name)? else { return Ok(Started::Absent) };
-        let metadata = inputs.metadata(&self.stack, name)?;
-        let resource = &inputs.template.resources[name];
+        let Evaluated { properties, metadata, policies, creation_policy, update_policy } = evaluated;
+        let resource = &template.resources[name];
         let kind = kinds::find(&resource.kind)
             .ok_or_else(|| Stop::Failed(format!("Unrecognized resource types: [{}]", resource.kind)))?;
         let current =
@@ -219,7 +173,6 @@ impl Execution {
         let status = same_type.map_or("", |index| &self.stack.resources[index].status);
         let (is_complete, is_resumed) = (status.ends_with("_COMPLETE"), status.ends_with("_IN_PROGRESS"));
         let comparison = same_type.filter(|_| !matches!(status, "CREATE_IN_PROGRESS" | "CREATE_FAILED"));
-        let update_policy = inputs.evaluate(&self.stack, |scope| UpdatePolicy::evaluate(scope, resource))?;
         let comparison = comparison.map(|index| {
             let comparison = Comparison::new(kind, &self.stack.resources[index].properties(), &properties);
             if self.stack.is_rollback() { comparison } else { update_policy.with_replacements(comparison) }
@@ -262,19 +215,19 @@ impl Execution {
             same_type.is_some_and(|index| self.stack.resources[index].needs_recreation(kind, comparison.as_ref()));
         let comparison = comparison.filter(|comparison| self.stack.is_rollback() || !comparison.is_replacement());
         let is_creation = is_recreated || comparison.is_none();
-        let creation_policy = if is_creation { inputs.creation_policy(&self.stack, name)? } else { None };
+        let creation_policy = if is_creation { creation_policy? } else { None };
         if creation_policy.is_some() {
             self.ctx.require_format("CreationPolicy").map_err(|e| Stop::Failed(e.message.into_owned()))?;
         }
         let is_retained = is_recreated || comparison.is_some() || status == "CREATE_IN_PROGRESS";
         if let Some(index) = current {
-            set_policies(&mut self.stack.resources[index], resource);
+            set_policies(&mut self.stack.resources[index], &policies);
             self.stack.resources[index].is_obsolete = !is_retained;
         }
-        let index = current.filter(|_| is_retained).unwrap_or_else(|| self.add(resource, &properties));
+        let index = current.filter(|_| is_retained).unwrap_or_else(|| self.add(resource, &properties, &policies));
         let suffix = self.stack.resources[index].suffix.clone();
         let mut details = self.stack.details.get(&suffix).cloned().unwrap_or_default();
-        details.dependencies = inputs.template.dependencies(name).cloned().collect();
+        details.dependencies = template.dependencies(name).cloned().collect();
         (details.metadata, details.creation_policy, details.update_policy) = (metadata, creation_policy, update_policy);
         self.set_details(&suffix, details);
         match comparison {
@@ -294,7 +247,7 @@ impl Execution {
     }
 
     /// Adds a resource that has yet to be created, and returns its index.
-    fn add(&mut self, resource: &Resource, properties: &Properties) -> usize {
+    fn add(&mut self, resource: &Resource, properties: &Properties, policies: &Policies) -> usize {
         let mut added = StackResource {
             logical: resource.name.clone(),
             kind: resource.kind.clone(),
@@ -310,7 +263,7 @@ impl Execution {
             suffix: new_suffix(),
             may_exist: false,
         };
-        set_policies(&mut added, resource);
+        set_policies(&mut added, policies);
         self.stack.resources.push(added);
         self.stack.resources.len() - 1
     }
@@ -325,7 +278,7 @@ impl Execution {
         if changed.is_empty() {
             return Ok(());
         }
-        match imports::first_in_use(&self.ctx, &mirrored(&self.ctx, &self.stack.scope), &self.stack, &changed).await {
+        match imports::first_in_use(&self.ctx, &mirrored(&self.ctx, &self.stack.scope), &self.stack, &changed).await? {
             None => Ok(()),
             Some((export, importer)) => {
                 let verb = if value(&export).is_some() { "updated" } else { "deleted" };
@@ -348,7 +301,7 @@ enum Started {
     Skipped,
 }
 
-fn set_policies(deployed: &mut StackResource, resource: &Resource) {
-    deployed.deletion_policy = resource.deletion_policy.clone().unwrap_or_default();
-    deployed.replace_policy = resource.replace_policy.clone().unwrap_or_default();
+fn set_policies(deployed: &mut StackResource, policies: &Policies) {
+    deployed.deletion_policy.clone_from(&policies.deletion);
+    deployed.replace_policy.clone_from(&policies.replacement);
 }

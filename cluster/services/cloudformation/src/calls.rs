@@ -1,8 +1,8 @@
 //! Calls to other services for the resources of a stack.
 
 use crate::context::STORE_TIMEOUT;
-use crate::dynamic_references;
-use crate::kinds::{Kind, Reaction};
+use crate::kinds::{Kind, Reaction, Step};
+use crate::masking::masked;
 use crate::prelude::*;
 use crate::properties::quote;
 use crate::record::receipts_prefix;
@@ -10,14 +10,22 @@ use crate::worker::{POLL_INTERVAL, Worker};
 use breakwater_meta::Txn;
 use breakwater_protocols::{Kind as ShapeKind, Model};
 use breakwater_resources::Attempted;
+use breakwater_types::stable_hash;
 use tokio::time::Instant;
 
-/// Resources that are created at once may change the same record, such as a role and its policies.
-const CONFLICT_ATTEMPTS_MAX: usize = 20;
+/// The attempts of a call whose type reacts with [`Reaction::Retry`].
+const ATTEMPTS_MAX: usize = 20;
+
+/// A step with the key of its receipt.
+pub struct UniqueStep {
+    pub operation: &'static str,
+    request: Value,
+    receipt: Vec<u8>,
+}
 
 impl Worker {
     /// Calls an operation for a resource, with dynamic references resolved and values converted to the types of the
-    /// API.
+    /// API. The call must be idempotent; otherwise use [`Worker::call_step`].
     pub async fn call(&self, kind: &Kind, operation: &'static str, request: Value) -> Result<Value, AwsError> {
         self.attempt(kind, operation, request).await.result
     }
@@ -69,43 +77,59 @@ impl Worker {
         [&receipts_prefix(&self.stack.scope, &self.stack.id), self.resource.suffix.as_bytes()].concat()
     }
 
-    pub async fn send(
+    /// A key among the receipts of this resource, which no other operation or phase of the stack has.
+    pub fn phase_key(&self, name: &str) -> Vec<u8> {
+        let Stack { started_unix_ms, status, update, .. } = &*self.stack;
+        let phase = format!("/{started_unix_ms}/{status}/{}/{name}", update.continuations);
+        [self.receipt_key(), phase.into_bytes()].concat()
+    }
+
+    /// Gives each step a receipt. It follows from the request and not from the position, because a resumed worker may
+    /// find that some steps are no longer needed.
+    pub fn unique(&self, steps: impl IntoIterator<Item = Step>) -> Vec<UniqueStep> {
+        let mut counts = BTreeMap::<String, usize>::new();
+        let with_receipt = |(operation, request): Step| {
+            let name = format!("{operation}/{:016x}", stable_hash(request.to_string().as_bytes()));
+            let count = counts.entry(name.clone()).or_default();
+            *count += 1;
+            UniqueStep { operation, request, receipt: self.phase_key(&format!("{name}/{count}")) }
+        };
+        steps.into_iter().map(with_receipt).collect()
+    }
+
+    /// Like [`Worker::attempt`]. If the step has succeeded before, also under another leader, it returns that response.
+    pub async fn call_step(&self, kind: &Kind, step: &UniqueStep) -> Attempted {
+        self.send(kind, step.operation, step.request.clone(), Some(&step.receipt)).await
+    }
+
+    async fn send(
         &self,
         kind: &Kind,
         operation: &'static str,
         mut request: Value,
         receipt: Option<&[u8]>,
     ) -> Attempted {
-        let resolved = dynamic_references::resolve(&self.client, &mut request).await.map_err(invalid);
-        if let Err(e) = resolved.and_then(|()| convert_and_validate(kind, operation, &mut request)) {
-            return Attempted { result: Err(e), was_retried: false };
+        let secrets = match self.resolve(&mut request).await {
+            Ok(secrets) => secrets,
+            Err(e) => return Attempted { result: Err(e), was_retried: false },
+        };
+        // An error may repeat a value of the request.
+        let mask = |e: AwsError| AwsError { message: masked(&secrets, e.message.to_string()).into(), ..e };
+        if let Err(e) = convert_and_validate(kind, operation, &mut request) {
+            return Attempted { result: Err(mask(e)), was_retried: false };
         }
         let (mut attempts, mut was_retried) = (1, false);
         loop {
-            let result = match receipt {
-                Some(receipt) => self.client.call_once(receipt, kind.service, operation, request.clone()).await,
-                None => {
-                    let attempted = self.client.attempt(kind.service, operation, request.clone()).await;
-                    was_retried |= attempted.was_retried;
-                    attempted.result
-                }
-            };
-            let reaction = result.as_ref().err().map(|e| (kind.on_error)(operation, e));
-            if reaction == Some(Reaction::Ignore) {
-                return Attempted { result: Ok(Value::Null), was_retried };
+            let attempted = self.deliver(kind.service, operation, request.clone(), receipt).await;
+            was_retried |= attempted.was_retried;
+            match attempted.result.as_ref().err().map(|e| (kind.on_error)(operation, e)) {
+                Some(Reaction::Ignore) => return Attempted { result: Ok(Value::Null), was_retried },
+                Some(Reaction::Retry) if attempts < ATTEMPTS_MAX => attempts += 1,
+                _ => return Attempted { result: attempted.result.map_err(mask), was_retried },
             }
-            let is_transient = reaction == Some(Reaction::Retry) || result.as_ref().is_err_and(is_conflict);
-            if attempts == CONFLICT_ATTEMPTS_MAX || !is_transient {
-                return Attempted { result, was_retried };
-            }
-            attempts += 1;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
-
-fn is_conflict(e: &AwsError) -> bool {
-    e.code.contains("Concurrent") || e.code == "OperationAborted" || e.message.contains("modified concurrently")
 }
 
 fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Result<(), AwsError> {

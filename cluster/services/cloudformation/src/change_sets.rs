@@ -1,7 +1,8 @@
 //! CreateChangeSet, DescribeChangeSet, ExecuteChangeSet, DeleteChangeSet, ListChangeSets.
 
 use crate::context::{CHANGE_SET, STACK_BY_CHANGE_SET};
-use crate::describe::parameters;
+use crate::describe::{non_empty, parameters};
+use crate::evaluation::evaluate;
 use crate::forecast::{forecast, remove_values};
 use crate::prelude::*;
 use crate::record::{ChangeSet, Plan, change_sets_prefix};
@@ -10,14 +11,16 @@ use crate::request::{
     pass_role,
 };
 use crate::resource_import::{IMPORT_RESOURCE_TYPES, ImportInput};
-use crate::stacks::{NO_CHANGES, check_name, check_updatable, new_stack, start_update};
+use crate::stacks::{REVIEW, check_name, check_updatable, new_stack, start_update};
 use breakwater_resources::{ListQuery, Page, list};
 use std::sync::OnceLock;
 use uuid::Uuid;
 
 /// The approximate size of a page of changes.
 const PAGE_BYTES: usize = 256 << 10;
-const REVIEW: &str = "REVIEW_IN_PROGRESS";
+/// The aws CLI, the CDK and SAM search for the first sentence.
+const NO_CHANGES: &str =
+    "The submitted information didn't contain changes. Submit different information to create a change set.";
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -121,10 +124,11 @@ impl ResourceOperation for CreateChangeSet {
             ctx.authorize_tag_removal(call, Self::NAME, &stack, &planned.plan)?;
             let mut permitted = stack.clone();
             ctx.set_permissions(call, &mut permitted, request.input.role_arn.as_ref()).await?;
-            let mut forecast = forecast(ctx, &stack, &planned)?;
+            let mut forecast = forecast(ctx, &stack, &planned).await?;
             let imports = request.import.resolve(ctx, call, &permitted, &planned, &mut forecast.changes).await?;
             let (plan, options) = (planned.plan, planned.options);
-            let has_changes = forecast.has_changes();
+            // A first change set creates the stack, even if all conditions of its resources are false.
+            let has_changes = forecast.has_changes() || stack.status == REVIEW;
             let status = |valid: &str, failed: &str| if has_changes { valid } else { failed }.to_owned();
             let set = ChangeSet {
                 name: set_name.clone(),
@@ -268,8 +272,10 @@ impl ResourceOperation for DescribeChangeSet {
         let (stack, set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
         let (stack, set) = (stack.record, set.record);
         let mut response = summary(call, &stack, &set);
-        response["Parameters"] = parameters(&set.plan, &set.options).into();
-        response["Tags"] = API.describe_tags(&set.plan.tags);
+        let plan = set.plan.clone();
+        let options = set.options.clone();
+        response["Parameters"] = non_empty(evaluate(&call.scope, move || parameters(&plan, &options)).await?);
+        response["Tags"] = non_empty(API.describe_tags(&set.plan.tags));
         response["Capabilities"] = json!(set.plan.capabilities);
         let mut changes: Vec<Value> = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
         if !request.include_property_values {
@@ -321,6 +327,8 @@ impl ResourceOperation for ExecuteChangeSet {
             if changed.status == REVIEW {
                 *changed = Stack {
                     id: changed.id.clone(),
+                    created_unix_ms: changed.created_unix_ms,
+                    updated_unix_ms: now,
                     options,
                     on_failure: set.record.on_failure.clone(),
                     // The CDK enables the protection before it executes the first change set.

@@ -12,10 +12,12 @@ use breakwater_resources::{
 use breakwater_templates::TemplateError;
 use breakwater_types::{Formats, Scope, SharedClock, formats};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Server errors and throttling of other services are retried.
+/// Server errors and throttling of other services are retried. Workers retry for longer.
 const CALL_ATTEMPTS_MAX: usize = 20;
 
 pub const API: Api = Api {
@@ -73,6 +75,8 @@ pub struct Context {
     pub nodes: Arc<Mirror>,
     /// The region's URL for clients.
     pub endpoint: String,
+    /// The calls that each fault point has failed. It is empty without a fault plan.
+    pub faulted_calls: Mutex<BTreeSet<(&'static str, Vec<u8>)>>,
     formats: Arc<Formats>,
     clients: Clients,
     authorizer: Arc<dyn Authorizer>,
@@ -144,6 +148,7 @@ impl Context {
             mirror: platform.mirror(PREFIX),
             nodes: platform.nodes.clone(),
             endpoint,
+            faulted_calls: Mutex::default(),
             formats: platform.formats.clone(),
             clients: platform.clients("cloudformation.amazonaws.com"),
             authorizer: platform.authorizer.clone(),
@@ -236,7 +241,12 @@ impl Context {
 
     /// Refuses a feature whose fields older nodes would drop.
     pub fn require_format(&self, feature: &str) -> Result<(), AwsError> {
-        match self.if_storable(true) {
+        self.require(formats::RECOVERY, feature)
+    }
+
+    /// Refuses a feature that needs at least this format.
+    pub fn require(&self, format: u32, feature: &str) -> Result<(), AwsError> {
+        match self.formats.active() >= format {
             true => Ok(()),
             false => Err(invalid(format!("{feature} can't be used until every node of the region is upgraded."))),
         }

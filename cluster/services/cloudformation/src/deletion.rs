@@ -4,7 +4,7 @@ use crate::calls::{is_missing, status_reason};
 use crate::execution::{Execution, Stop};
 use crate::kinds::{self, Id, Kind};
 use crate::prelude::*;
-use crate::properties::Interpreted;
+use crate::properties::{Interpreted, is_reference};
 use crate::worker::{Worker, Workers};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -151,8 +151,10 @@ impl Worker {
 
     /// Returns the id of a resource that the previous leader may have created without recording it.
     async fn unrecorded_id(&self, kind: &Kind, properties: &Map<String, Value>) -> Result<Option<String>, AwsError> {
-        match (&kind.id, self.planned_id(kind, properties)) {
-            _ if !self.resource.may_exist => Ok(None),
+        if !self.resource.may_exist {
+            return Ok(None);
+        }
+        match (&kind.id, self.planned_id(kind, properties).await?) {
             (_, Some(id)) => Ok(self.describe(kind, &id).await?.map(|_| id)),
             (Id::Created(pointer), None) => {
                 Ok(self.close_receipt().await?.pointer(pointer).and_then(Value::as_str).map(str::to_owned))
@@ -175,7 +177,11 @@ impl Worker {
         };
         let Some(id) = id else { return Ok(()) };
         if let Some(naming) = &kind.naming {
-            properties.entry(naming.property).or_insert_with(|| id.clone().into());
+            // The parameter behind a dynamic reference may name another resource by now.
+            let name = properties.entry(naming.property).or_insert_with(|| id.clone().into());
+            if matches!(kind.id, Id::Name) && name.as_str().is_some_and(is_reference) {
+                *name = id.clone().into();
+            }
         }
         for other in self.others(deployed) {
             (kind.exclude_shared)(&mut properties, &effective(other));
@@ -192,11 +198,11 @@ impl Worker {
         // A resource that is still being created has no data, and its service refuses a snapshot.
         let is_empty = self.settle_creation(kind, &id).await?;
         let snapshot = self.final_snapshot(deployed, kind, &properties).filter(|_| !is_empty);
-        for (operation, request) in self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await? {
-            match self.call_to_delete(kind, operation, request).await? {
+        for step in self.unique(self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await?) {
+            match self.call_to_delete(kind, &step).await? {
                 // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such
                 // a subscription can't be deleted. As in AWS, it only leaves the stack.
-                Err(e) if operation == "Unsubscribe" && e.code == "InvalidParameter" => {}
+                Err(e) if step.operation == "Unsubscribe" && e.code == "InvalidParameter" => {}
                 Err(e) if !is_missing(&e) => return Err(failed(e)),
                 _ => {}
             }

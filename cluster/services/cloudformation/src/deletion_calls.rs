@@ -1,6 +1,6 @@
 //! The calls that delete one resource.
 
-use crate::calls::{is_missing, status_reason};
+use crate::calls::{UniqueStep, is_missing, status_reason};
 use crate::execution::Stop;
 use crate::kinds::{Kind, Properties, Reaction, Step};
 use crate::prelude::*;
@@ -59,25 +59,20 @@ impl Worker {
         Ok(description.as_ref().map(delete).unwrap_or_default())
     }
 
-    /// Repeats the call while the resource is in use. A call that creates a final snapshot is made only once.
-    pub async fn call_to_delete(
-        &self,
-        kind: &Kind,
-        operation: &'static str,
-        request: Value,
-    ) -> Result<Result<Value, AwsError>, Stop> {
-        let receipt = [self.receipt_key(), format!("/snapshot/{}", self.stack.started_unix_ms).into_bytes()].concat();
-        let (receipt, started) = ((operation == "CreateSnapshot").then_some(&receipt[..]), Instant::now());
+    /// Repeats the call while the resource is in use.
+    pub async fn call_to_delete(&self, kind: &Kind, step: &UniqueStep) -> Result<Result<Value, AwsError>, Stop> {
+        let started = Instant::now();
         loop {
-            let result = self.send(kind, operation, request.clone(), receipt).await.result;
-            // The previous leader may have made the same call.
+            let result = self.call_step(kind, step).await.result;
+            // A user, or an earlier operation of the stack, may have begun the deletion.
             if result.as_ref().is_err_and(|e| e.status < 500 && !is_missing(e))
                 && let Ok(Some(description)) = self.describe(kind, &self.resource.physical).await
                 && is_being_deleted(&description)
             {
                 return Ok(Ok(Value::Null));
             }
-            let is_in_use = result.as_ref().is_err_and(|e| (kind.on_error)(operation, e) == Reaction::WaitUntilUnused);
+            let is_in_use =
+                result.as_ref().is_err_and(|e| (kind.on_error)(step.operation, e) == Reaction::WaitUntilUnused);
             if !is_in_use || started.elapsed() > IN_USE_TIMEOUT {
                 return Ok(result);
             }

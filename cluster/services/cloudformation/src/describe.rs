@@ -2,6 +2,7 @@
 
 use crate::context::STACK_BY_RESOURCE;
 use crate::drift::records::DriftSummary;
+use crate::evaluation::evaluate;
 use crate::prelude::*;
 use crate::record::{Options, Plan, deleted_prefix};
 use breakwater_meta::records::from_stored;
@@ -28,7 +29,12 @@ pub fn named_stack(name: Option<&String>) -> Vec<(ResourceKind, &str)> {
     Vec::from_iter(name.map(|name| (STACK, name.as_str())))
 }
 
-/// The parameters of a response, with `NoEcho` values masked.
+/// AWS omits some members instead of returning an empty list.
+pub fn non_empty(list: impl Into<Value>) -> Value {
+    Some(list.into()).filter(|list| *list != json!([])).unwrap_or_default()
+}
+
+/// The parameters of a response, with `NoEcho` values masked. It reads the template, so call it in an evaluation.
 pub fn parameters(plan: &Plan, options: &Options) -> Vec<Value> {
     let Ok(template) = Template::read_stored(&plan.template) else { return Vec::new() };
     let texts = template.with_defaults(&plan.parameters);
@@ -59,15 +65,17 @@ fn describe_stack(stack: &Stack, drift: Option<&DriftSummary>) -> Value {
         json!({"OutputKey": output.name, "OutputValue": stack.masked_output(&output.value),
             "Description": output.description, "ExportName": output.export})
     });
+    let exists = stack.status != "DELETE_COMPLETE";
     let more = json!({
-        "Description": stack.description, "Parameters": parameters(&stack.plan, &stack.options),
+        "Description": stack.description, "Parameters": non_empty(parameters(&stack.plan, &stack.options)),
         "RollbackConfiguration": stack.options.rollback_configuration(),
         "DisableRollback": stack.on_failure == "DO_NOTHING",
         "NotificationARNs": stack.options.notification_arns, "TimeoutInMinutes": stack.timeout_minutes,
         "RetainExceptOnCreate": stack.retains_except_on_create.then_some(true), "DeletionMode": stack.deletion_mode,
-        "Capabilities": stack.plan.capabilities, "Outputs": outputs.collect::<Vec<_>>(),
+        "Capabilities": non_empty(stack.plan.capabilities.clone()), "Outputs": non_empty(Vec::from_iter(outputs)),
         "Tags": API.describe_tags(&stack.plan.tags),
-        "EnableTerminationProtection": stack.is_protected, "ChangeSetId": stack.change_set, "RoleARN": stack.role_arn,
+        "EnableTerminationProtection": exists.then_some(stack.is_protected),
+        "ChangeSetId": stack.change_set.as_ref().filter(|_| exists), "RoleARN": stack.role_arn,
     });
     if let (Value::Object(all), Value::Object(more)) = (&mut description, more) {
         all.extend(more);
@@ -88,7 +96,8 @@ impl ResourceOperation for DescribeStacks {
         let Some(name) = &request.stack_name else {
             let page = ctx.page(call, request.next_token.as_deref(), None, |_| true).await?;
             let drift = DriftSummary::read_all(ctx, call).await?;
-            return Ok(API.page_response("Stacks", page, |stack: Stack| describe_stack(&stack, drift.get(&stack.id))));
+            let describe = move |stack: Stack| describe_stack(&stack, drift.get(&stack.id));
+            return evaluate(&call.scope, move || API.page_response("Stacks", page, describe)).await;
         };
         let mut stored = ctx.stack(call, name).await?;
         let age_ms = ctx.clock.unix_ms() - stored.record.started_unix_ms;
@@ -104,7 +113,7 @@ impl ResourceOperation for DescribeStacks {
             stored = ctx.stack(call, name).await?;
         }
         let drift = DriftSummary::read(ctx, call, &stored.record).await?;
-        Ok(json!({"Stacks": [describe_stack(&stored.record, Some(&drift))]}))
+        evaluate(&call.scope, move || json!({"Stacks": [describe_stack(&stored.record, Some(&drift))]})).await
     }
 }
 
@@ -148,7 +157,7 @@ pub fn resource_detail(stack: &Stack, logical: &str, drift: &DriftSummary) -> Re
     let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
     let deployed = stack.resource(logical).ok_or_else(missing)?;
     let mut detail = describe_deployed(stack, deployed, drift, "LastUpdatedTimestamp");
-    detail["Metadata"] = stack.metadata(deployed).filter(|metadata| !metadata.is_empty()).into();
+    detail["Metadata"] = stack.metadata(deployed).filter(|metadata| !metadata.is_empty()).unwrap_or("{}").into();
     Ok(json!({"StackResourceDetail": detail}))
 }
 

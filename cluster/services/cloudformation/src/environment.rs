@@ -1,8 +1,10 @@
 //! Resolves references to pseudo parameters, existing resources and exports.
 
-use crate::context::Context;
+use crate::context::{Context, invalid};
 use crate::dynamic_references::parameter_value;
 use crate::record::{Options, Plan, STACK_TYPE, Stack, StackResource, stacks_prefix};
+use crate::worker::is_transient;
+use breakwater_aws::AwsError;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Client, zones};
 use breakwater_templates::{Resolver, Template, TemplateError, UNKNOWN};
@@ -157,7 +159,7 @@ pub async fn texts(
     template: &Template,
     plan: &Plan,
     options: &Options,
-) -> Result<BTreeMap<String, String>, TemplateError> {
+) -> Result<BTreeMap<String, String>, AwsError> {
     let mut texts = template.with_defaults(&plan.parameters);
     for parameter in template.parameters.iter().filter(|parameter| parameter.is_from_ssm()) {
         let Some(text) = texts.get_mut(&parameter.name) else { continue };
@@ -165,10 +167,12 @@ pub async fn texts(
             text.clone_from(value);
             continue;
         }
-        let value = parameter_value(client, text, false).await.map_err(|e| {
-            let reason =
-                format!("Unable to fetch parameters [{text}] from parameter store for this account: {}", e.message);
-            TemplateError(reason)
+        let value = parameter_value(client, text).await.map_err(|e| match is_transient(&e) {
+            true => e,
+            false => invalid(format!(
+                "Unable to fetch parameters [{text}] from parameter store for this account: {}",
+                e.message
+            )),
         })?;
         *text = value;
     }

@@ -4,11 +4,13 @@
 //! have been executed is checked first, or is idempotent.
 
 use crate::context::STORE_TIMEOUT;
+use crate::evaluation::evaluate;
 use crate::masking;
 use crate::prelude::*;
 use crate::record::{ResourceDetails, receipts_prefix};
 use crate::resource_import::{IMPORTING, ROLLING_BACK};
 use crate::stacks::archive;
+use crate::worker::is_transient;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Txn, prefix_end};
 use breakwater_resources::{Leadership, TaskError, crash_guard};
@@ -31,6 +33,12 @@ pub enum Stop {
 impl From<TemplateError> for Stop {
     fn from(e: TemplateError) -> Stop {
         Stop::Failed(e.0)
+    }
+}
+
+impl From<AwsError> for Stop {
+    fn from(e: AwsError) -> Stop {
+        if is_transient(&e) { Stop::Retry } else { Stop::Failed(e.message.into_owned()) }
     }
 }
 
@@ -58,9 +66,13 @@ impl Execution {
         let Some(entry) = ctx.meta.get(&key, Instant::now() + STORE_TIMEOUT).await? else { return Ok(()) };
         let stack: Stack = from_stored(&entry.value).map_err(TaskError::other)?;
         let client = ctx.client(stack.caller.principal());
-        let plans = [(Some(&stack.plan), &stack.options), (stack.previous_plan.as_ref(), &stack.previous_options)];
-        let secrets = plans.iter().filter_map(|(plan, options)| Some(masking::secrets_of((*plan)?, options)));
-        let secrets = secrets.flatten().chain(stack.no_echo_values()).collect();
+        let read = stack.clone();
+        let secrets = evaluate(&stack.scope, move || {
+            let plans = [(Some(&read.plan), &read.options), (read.previous_plan.as_ref(), &read.previous_options)];
+            let secrets = plans.iter().filter_map(|(plan, options)| Some(masking::secrets_of((*plan)?, options)));
+            secrets.flatten().chain(read.no_echo_values()).collect()
+        });
+        let secrets = secrets.await.map_err(|e| TaskError::other(e.message))?;
         let mut execution = Execution {
             ctx,
             leadership,
@@ -121,6 +133,9 @@ impl Execution {
     pub async fn set_status(&mut self, status: &str, reason: impl Into<String>) -> Result<(), Stop> {
         let reason = masking::masked(&self.secrets, reason.into());
         (self.stack.status, self.stack.reason) = (status.to_owned(), reason);
+        if matches!(status, "ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS") {
+            self.stack.deleted_unix_ms = self.now();
+        }
         let suffixes: BTreeSet<&String> = self.stack.resources.iter().map(|deployed| &deployed.suffix).collect();
         self.stack.details.retain(|suffix, _| suffixes.contains(suffix));
         let mut ops = self.stack.event(self.now()).map_err(|_| Stop::Retry)?;
@@ -141,8 +156,7 @@ impl Execution {
 
     /// Call it before any work on resources. The stack's role may have lost its trust since the operation began.
     pub async fn assume_permissions(&mut self) -> Result<(), Stop> {
-        let failed = |e: AwsError| if e.status >= 500 { Stop::Retry } else { Stop::Failed(e.message.into_owned()) };
-        self.client = self.ctx.stack_client(&self.stack).await.map_err(failed)?;
+        self.client = self.ctx.stack_client(&self.stack).await?;
         Ok(())
     }
 

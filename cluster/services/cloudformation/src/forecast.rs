@@ -8,12 +8,13 @@ pub use contexts::remove_values;
 use crate::comparison::Comparison;
 use crate::context::template_error;
 use crate::environment::{Environment, RegionState, mirrored, previous_texts, values};
+use crate::evaluation::evaluate;
 use crate::kinds::{self, Effect, Properties};
 use crate::prelude::*;
 use crate::request::Planned;
 use crate::update_policy::UpdatePolicy;
 use crate::{masking, outputs};
-use breakwater_templates::{Resource, Scope, Template, TemplateError};
+use breakwater_templates::{Policies, Resource, Scope, Template, TemplateError};
 use causes::{Cause, Causes, expression};
 use contexts::State;
 use std::collections::BTreeSet;
@@ -34,8 +35,15 @@ impl Forecast {
     }
 }
 
-pub fn forecast(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, AwsError> {
-    let mut forecast = compare(ctx, stack, planned).map_err(template_error)?;
+pub async fn forecast(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, AwsError> {
+    let region = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
+    let compared = stack.clone();
+    let planned = planned.clone();
+    evaluate(&stack.scope, move || compare_all(&region, &compared, &planned)).await?.map_err(template_error)
+}
+
+fn compare_all(region: &RegionState, stack: &Stack, planned: &Planned) -> Result<Forecast, TemplateError> {
+    let mut forecast = compare(region, stack, planned)?;
     let (old, new) = (&stack.options, &planned.options);
     forecast.has_other_changes |= planned.plan.tags != stack.plan.tags
         || old.notification_arns != new.notification_arns
@@ -50,13 +58,13 @@ pub fn forecast(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forec
     Ok(forecast)
 }
 
-fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, TemplateError> {
+fn compare(region: &RegionState, stack: &Stack, planned: &Planned) -> Result<Forecast, TemplateError> {
     let Planned { plan, options, template, texts } = planned;
-    let region = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
+    let template = &**template;
     // The template can refer to the new notification ARNs.
     let updated = Stack { options: options.clone(), ..stack.clone() };
     let (environment, old_environment) =
-        (Environment::forecast(&updated, &region), Environment::forecast(stack, &region));
+        (Environment::forecast(&updated, region), Environment::forecast(stack, region));
     // A stack under review has no template yet, and no resources.
     let stored = Template::read_stored(&stack.plan.template);
     let old_template = stored.as_ref().unwrap_or(template);
@@ -86,7 +94,8 @@ fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, 
             continue;
         }
         let properties = scope.properties(resource)?;
-        let after = State::new(template, &scope, Some(resource), declared(resource, &properties), &secrets);
+        let recorded = declared(resource, &properties, scope.policies(resource)?);
+        let after = State::new(template, &scope, Some(resource), recorded, &secrets);
         remaining.insert(name.clone());
         let Some(deployed) = stack.resource(&name) else {
             changes.push(change("Add", &after.resource, json!({"AfterContext": after.context()})));
@@ -138,13 +147,13 @@ fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, 
 }
 
 /// The resource as the stack would record it, without a physical id.
-fn declared(resource: &Resource, properties: &Properties) -> StackResource {
+fn declared(resource: &Resource, properties: &Properties, policies: Policies) -> StackResource {
     StackResource {
         logical: resource.name.clone(),
         kind: resource.kind.clone(),
         properties: json!(properties).to_string(),
-        deletion_policy: resource.deletion_policy.clone().unwrap_or_default(),
-        replace_policy: resource.replace_policy.clone().unwrap_or_default(),
+        deletion_policy: policies.deletion,
+        replace_policy: policies.replacement,
         ..StackResource::default()
     }
 }

@@ -18,6 +18,7 @@ mod describe;
 mod drift;
 mod dynamic_references;
 mod environment;
+mod evaluation;
 mod events;
 mod execution;
 mod exports;

@@ -183,7 +183,8 @@ impl Handler for NestedStack {
                 input["OnFailure"] = "DO_NOTHING".into();
                 let minutes = properties.get("TimeoutInMinutes").and_then(text);
                 input["TimeoutInMinutes"] = minutes.and_then(|minutes| minutes.parse::<u32>().ok()).into();
-                let created = worker.client.call_once(&worker.receipt_key(), KIND.service, "CreateStack", input).await;
+                let created =
+                    worker.deliver(KIND.service, "CreateStack", input, Some(&worker.receipt_key())).await.result;
                 worker.resource.physical = text(&created.map_err(failed)?["StackId"]).unwrap_or_default();
                 worker.set_status("CREATE_IN_PROGRESS", "Resource creation Initiated").await?;
             }
@@ -203,7 +204,7 @@ impl Handler for NestedStack {
             }
             let input = request(worker, &worker.resource.physical, &comparison.new.effective);
             let receipt = [worker.receipt_key(), format!("/{}", worker.stack.started_unix_ms).into_bytes()].concat();
-            match worker.client.call_once(&receipt, KIND.service, "UpdateStack", input).await {
+            match worker.deliver(KIND.service, "UpdateStack", input, Some(&receipt)).await.result {
                 Err(e) if e.message == NO_CHANGES => {
                     let child = settled(worker).await?.record;
                     return Ok(complete(worker, &child));
@@ -228,7 +229,7 @@ impl Handler for NestedStack {
             let (arn, started) = (&worker.resource.physical, worker.stack.started_unix_ms);
             let receipt = [worker.receipt_key(), format!("/delete/{started}").into_bytes()].concat();
             let input = json!({"StackName": arn});
-            worker.client.call_once(&receipt, KIND.service, "DeleteStack", input).await.map_err(failed)?;
+            worker.deliver(KIND.service, "DeleteStack", input, Some(&receipt)).await.result.map_err(failed)?;
             while let Some(child) = read(&worker.ctx, &worker.stack.scope, arn).await? {
                 if child.record.status != "DELETE_IN_PROGRESS" {
                     return Err(not_successful(&child.record, "deleted"));

@@ -3,8 +3,10 @@
 
 use crate::dynamic_references::parameter_value;
 use crate::environment::{Environment, RegionState, previous_texts, values};
+use crate::evaluation::evaluate;
 use crate::execution::{Execution, Stop};
 use crate::prelude::*;
+use crate::worker::is_transient;
 use breakwater_resources::zones;
 use breakwater_templates::{Inventory, Lookup, Scope, Template, text};
 use std::collections::BTreeSet;
@@ -48,7 +50,7 @@ async fn list(client: &Client, listing: &Listing, filtered: &[String]) -> Result
     };
     let mut items = match client.call::<Value>("ec2", listing.operation, request).await {
         Ok(response) => vec![response],
-        Err(e) if e.status >= 500 => return Err(Stop::Retry),
+        Err(e) if is_transient(&e) => return Err(Stop::Retry),
         Err(_) => return Ok(None),
     };
     for name in listing.path {
@@ -86,7 +88,11 @@ async fn look_up(client: &Client, lookup: &Lookup) -> Result<Option<BTreeMap<Str
 
 impl Execution {
     /// An update checks only what it changes: earlier releases accepted any value, and ignored rules.
-    pub async fn check_parameters(&self, template: &Template, texts: &BTreeMap<String, String>) -> Result<(), Stop> {
+    pub async fn check_parameters(
+        &self,
+        template: &Arc<Template>,
+        texts: &BTreeMap<String, String>,
+    ) -> Result<(), Stop> {
         let stack = &self.stack;
         let has_begun = stack.resources.iter().any(|deployed| deployed.changed_unix_ms > stack.started_unix_ms);
         if has_begun || stack.status.contains("ROLLBACK") {
@@ -94,7 +100,8 @@ impl Execution {
         }
         let (mut old_texts, mut old_rules) = (BTreeMap::new(), Value::Null);
         if let Some(plan) = &stack.previous_plan
-            && let Ok(old) = Template::read_stored(&plan.template)
+            && let text = plan.template.clone()
+            && let Ok(old) = evaluate(&stack.scope, move || Template::read_stored(&text)).await?
         {
             (old_texts, old_rules) = (previous_texts(&old, plan, &stack.previous_options, texts), old.rules);
         }
@@ -123,7 +130,12 @@ impl Execution {
             inventory.extend(results.map(|results| (lookup, results)));
         }
         let region = RegionState::of(&self.ctx, &[]);
-        Ok(Scope::new(template, &values(template, texts), &Environment::new(stack, &region)).check_rules(&inventory)?)
+        let parameters = values(template, texts);
+        let template = template.clone();
+        let checked = stack.clone();
+        let check =
+            move || Scope::new(&template, &parameters, &Environment::new(&checked, &region)).check_rules(&inventory);
+        Ok(evaluate(&stack.scope, check).await??)
     }
 
     /// Returns the first value that names nothing in the account.
@@ -134,7 +146,7 @@ impl Execution {
             return Ok(given.iter().find(|name| !exists(name)).cloned());
         }
         if let ("AWS::SSM::Parameter::Name", [name]) = (kind, given) {
-            let result = parameter_value(&self.client, name, false).await;
+            let result = parameter_value(&self.client, name).await;
             return Ok(result.is_err_and(|e| e.code == "ParameterNotFound").then(|| name.clone()));
         }
         let Some(listing) = listing(kind) else { return Ok(None) };

@@ -6,7 +6,7 @@ use crate::execution::Stop;
 use crate::kinds::{self, Id, Kind, Naming, Properties};
 use crate::prelude::*;
 use crate::properties::Interpreted;
-use crate::worker::Worker;
+use crate::worker::{Worker, is_transient};
 use breakwater_resources::Attempted;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -19,9 +19,12 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 const BALANCER_STACK_CHARS: usize = 6;
 
 impl Worker {
-    /// See [`Kind::planned_id`].
-    pub fn planned_id(&self, kind: &Kind, properties: &Properties) -> Option<String> {
-        kind.planned_id(&self.stack.scope, &self.name(kind, properties), properties)
+    /// See [`Kind::planned_id`]. References to plain parameters are resolved.
+    pub async fn planned_id(&self, kind: &Kind, properties: &Properties) -> Result<Option<String>, AwsError> {
+        match kind.planned_id(&self.stack.scope, &self.name(kind, properties), properties) {
+            Some(id) => self.resolve_plain(id).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     pub async fn create(mut self, kind: &'static Kind, given: Properties) -> Result<(), Stop> {
@@ -30,10 +33,12 @@ impl Worker {
             return self.fail("CREATE_FAILED", reason).await;
         }
         let notice = notice(&given, std::iter::empty());
-        let created = match self.create_tagged(kind, given.effective).await {
-            Ok(created) => self.fulfill_creation_policy().await.map(|()| created),
-            failed => failed,
-        };
+        let created: Result<_, Stop> = async {
+            let (attributes, of_tags) = self.create_tagged(kind, given.effective.clone()).await?;
+            self.fulfill_creation_policy().await?;
+            Ok((self.concealed_attributes(kind, &given.effective, attributes).await?, of_tags))
+        }
+        .await;
         match created {
             Ok((attributes, of_tags)) => {
                 self.resource.attributes = attributes.to_string();
@@ -47,7 +52,7 @@ impl Worker {
     /// Returns the attributes.
     pub async fn create_and_wait(&mut self, kind: &'static Kind, mut properties: Properties) -> Result<Value, Stop> {
         let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
-        let name = &self.name(kind, &properties);
+        let name = &self.resolve_plain(self.name(kind, &properties)).await.map_err(failed)?;
         if let Some(naming) = &kind.naming {
             properties.insert(naming.property.to_owned(), name.clone().into());
         }
@@ -55,7 +60,7 @@ impl Worker {
         let is_resumed = self.resource.may_exist;
         if !is_resumed {
             // An existing resource doesn't belong to the stack.
-            if let Some(id) = self.planned_id(kind, &properties)
+            if let Some(id) = self.planned_id(kind, &properties).await.map_err(failed)?
                 && self.describe(kind, &id).await.map_err(failed)?.is_some()
             {
                 let name = if kind.naming.is_some() { name } else { &id };
@@ -75,7 +80,8 @@ impl Worker {
             (kind.add_prepared)(&mut properties, &response);
         }
         if !is_created {
-            self.resource.physical = self.call_create(kind, name, &properties, is_resumed).await.map_err(failed)?;
+            let id = self.call_create(kind, name, &properties, is_resumed).await.map_err(failed)?;
+            self.resource.physical = self.concealed_id(name, id).await?;
             self.set_status("CREATE_IN_PROGRESS", "Resource creation Initiated").await?;
         }
         let id = self.resource.physical.clone();
@@ -83,8 +89,8 @@ impl Worker {
         let target = kind.completed_by.and_then(|attribute| attributes[attribute].as_str());
         let steps = (kind.complete)(target.unwrap_or(&id), &properties);
         if !steps.is_empty() {
-            for (operation, request) in steps {
-                self.call(kind, operation, request).await.map_err(failed)?;
+            for step in self.unique(steps) {
+                self.call_step(kind, &step).await.result.map_err(failed)?;
             }
             attributes = self.wait_until_ready(kind, &id).await?;
         }
@@ -102,7 +108,7 @@ impl Worker {
         properties: &Properties,
         is_resumed: bool,
     ) -> Result<String, AwsError> {
-        let planned = self.planned_id(kind, properties);
+        let planned = self.planned_id(kind, properties).await?;
         let Attempted { result, was_retried } = match (kind.create)(properties) {
             None => Attempted { result: Ok(Value::Null), was_retried: false },
             // Only the receipt can show whether an earlier attempt created a resource whose id the service assigns.
@@ -113,12 +119,12 @@ impl Worker {
         };
         let response = match (result, planned.as_ref().filter(|_| is_resumed || was_retried)) {
             (Ok(response), _) => response,
-            (Err(e), Some(id)) if matches!(self.describe(kind, id).await, Ok(Some(_))) => {
-                tracing::info!(name, error = %e, "an earlier attempt created the resource");
+            (Err(e), Some(id)) if self.describe(kind, id).await?.is_some() => {
+                tracing::info!(resource = self.resource.logical, code = %e.code, "an earlier attempt created the resource");
                 Value::Null
             }
             (Err(e), _) => {
-                self.resource.may_exist = e.status >= 500;
+                self.resource.may_exist = is_transient(&e);
                 return Err(e);
             }
         };
@@ -132,16 +138,17 @@ impl Worker {
 
     /// The description of a resource; `None` if it doesn't exist, or if its type has no such operation.
     pub async fn describe(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
+        if (kind.find)(id).is_none() {
+            return Ok(None);
+        }
+        let id = &self.resolve_text(id).await?;
         let Some((operation, request)) = (kind.find)(id) else { return Ok(None) };
         let response = match self.call(kind, operation, request).await {
             Err(e) if is_missing(&e) => return Ok(None),
             result => result?,
         };
-        // An id that consists of properties has their dynamic references.
-        let mut id = Value::from(id);
-        crate::dynamic_references::resolve(&self.client, &mut id).await.map_err(invalid)?;
         let parent = response.pointer(kind.description_pointer);
-        let description = parent.and_then(|parent| (kind.select)(id.as_str()?, parent));
+        let description = parent.and_then(|parent| (kind.select)(id, parent));
         let Some(mut description) = description else { return Ok(None) };
         for (operation, request) in (kind.related)(&description) {
             let response = self.call(kind, operation, request).await?;
@@ -152,17 +159,20 @@ impl Worker {
         Ok(Some(description))
     }
 
-    /// Waits until a resource is ready, and returns its attributes.
+    /// Waits until a resource is ready, and returns its attributes. They may have secrets of dynamic references.
     pub async fn wait_until_ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
         let started = Instant::now();
+        let resolved = &self.resolve_text(id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
         if (kind.find)(id).is_none() {
-            return Ok((kind.attributes)(id, &Value::Null));
+            return Ok((kind.attributes)(resolved, &Value::Null));
         }
         loop {
             let description = self.describe(kind, id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
             let timeout = if description.is_some() { STABILIZE_TIMEOUT } else { APPEAR_TIMEOUT };
             match description {
-                Some(description) if (kind.is_ready)(&description) => return Ok((kind.attributes)(id, &description)),
+                Some(description) if (kind.is_ready)(&description) => {
+                    return Ok((kind.attributes)(resolved, &description));
+                }
                 Some(description) if (kind.is_failed)(&description) => {
                     let cause = kind.failure_pointer.and_then(|pointer| description.pointer(pointer)?.as_str());
                     let cause = cause.map(|cause| format!(" {cause}")).unwrap_or_default();

@@ -115,6 +115,7 @@ pub struct Stack {
     pub started_unix_ms: i64,
     /// 0 if the stack was never updated.
     pub updated_unix_ms: i64,
+    /// When a deletion, or the rollback of the creation, last began or ended. 0 if there was none.
     pub deleted_unix_ms: i64,
     /// In the order of their creation.
     pub resources: Vec<StackResource>,

@@ -1,13 +1,14 @@
 //! Parameters that CreateStack, UpdateStack and CreateChangeSet have in common.
 
 use crate::context::template_error;
-use crate::environment::{texts, values};
-use crate::kinds;
+use crate::environment::{RegionState, mirrored, texts, values};
+use crate::evaluation::{evaluate, read_template};
 use crate::prelude::*;
 use crate::record::{Options, Plan};
-use crate::{stack_policies, template_url, transforms, validation};
+use crate::{rollbacks, stack_policies, template_url, transforms, validation};
 use breakwater_resources::StoredCaller;
 use breakwater_templates::{Resource, Template};
+use breakwater_types::formats::INTEGRITY;
 use std::collections::BTreeSet;
 
 const BODY_BYTES_MAX: usize = 51_200;
@@ -79,11 +80,12 @@ pub struct StackInput {
 }
 
 /// The validated input of a creation or update.
+#[derive(Clone)]
 pub struct Planned {
     pub plan: Plan,
     pub options: Options,
     /// With its transforms applied.
-    pub template: Template,
+    pub template: Arc<Template>,
     /// The values of all parameters, with defaults and the values from SSM.
     pub texts: BTreeMap<String, String>,
 }
@@ -173,20 +175,16 @@ impl StackInput {
         bodies.into_iter().chain([&self.stack_policy_url, &self.stack_policy_during_update_url]).any(Option::is_some)
     }
 
-    /// Refuses protections that this region lacks, and resources that the request itself excludes.
-    fn check_protections(&self, resources: &[&Resource], is_stored: bool) -> Result<(), AwsError> {
-        for resource in resources {
-            let kind = &resource.kind;
-            let has_snapshots = kinds::find(kind).is_some_and(|kind| kind.has_snapshots);
-            if resource.deletion_policy.as_deref() == Some("Snapshot") && !has_snapshots && !is_stored {
-                return Err(invalid(format!(
-                    "Template error: resource type {kind} does not support deletion policy Snapshot"
-                )));
-            }
+    /// Refuses types that the request itself excludes.
+    fn check_resource_types(&self, kinds: &BTreeSet<String>) -> Result<(), AwsError> {
+        for kind in kinds {
             let covers =
                 |pattern: &String| pattern.strip_suffix('*').map_or(pattern == kind, |start| kind.starts_with(start));
             if !self.resource_types.is_empty() && !self.resource_types.iter().any(covers) {
-                return Err(invalid(format!("Resource type {kind} is not allowed by parameter ResourceTypes")));
+                let allowed = self.resource_types.join(", ");
+                return Err(invalid(format!(
+                    "Resource type {kind} is not allowed by parameter ResourceTypes [{allowed}]"
+                )));
             }
         }
         Ok(())
@@ -201,6 +199,7 @@ impl StackInput {
         stack: &Stack,
         is_change_set: bool,
     ) -> Result<Planned, AwsError> {
+        self.rollback_configuration.iter().try_for_each(rollbacks::check_triggers)?;
         let current = Some(&stack.plan).filter(|plan| !plan.template.is_empty());
         let text = match (self.use_previous_template, current) {
             (true, Some(current)) => current.template.clone(),
@@ -208,8 +207,8 @@ impl StackInput {
         };
         // The current template is processed already, and may be one that only an earlier release accepts.
         let is_stored = self.use_previous_template && current.is_some();
-        let mut template =
-            if is_stored { Template::read_stored(&text) } else { Template::read(&text) }.map_err(template_error)?;
+        let read = if is_stored { Template::read_stored } else { Template::read };
+        let mut template = Arc::new(read_template(&stack.scope, &text, read).await?);
         if let Some(name) = template.unsupported_transform() {
             return Err(invalid(format!("No transform named {name} found.")));
         }
@@ -221,23 +220,35 @@ impl StackInput {
             Some(tags) => tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
             None => stack.plan.tags.clone(),
         };
-        let parameters = self.given_parameters(&template, current)?;
+        let parameters = {
+            let given = self.parameters.clone();
+            let template = template.clone();
+            let current = current.cloned();
+            evaluate(&stack.scope, move || given_parameters(&given, &template, current.as_ref())).await??
+        };
         let mut plan = Plan { template: text, parameters, tags, capabilities: self.capabilities.clone() };
         // A parent calls with the permissions that the nested stack is about to get.
         let role = self.role_arn.as_ref().or(stack.role_arn.as_ref().filter(|_| call.provenance.receipt.is_none()));
         let client = ctx.client_as(&stack.scope, &stack.arn(), &StoredCaller::from(&*call.principal), role).await?;
         let mut options = self.options(&stack.options);
-        let texts = texts(&client, &template, &plan, &options).await.map_err(template_error)?;
+        let texts = texts(&client, &template, &plan, &options).await?;
         let is_from_ssm = |name: &String| template.parameter(name).is_some_and(|parameter| parameter.is_from_ssm());
         options.resolved_parameters = texts.clone().into_iter().filter(|(name, _)| is_from_ssm(name)).collect();
         options.original_template = stack.options.original_template.clone().filter(|_| is_stored);
-        let (updated, values) = (Stack { options: options.clone(), ..stack.clone() }, values(&template, &texts));
+        let updated = Arc::new(Stack { options: options.clone(), ..stack.clone() });
+        let values = values(&template, &texts);
         if has_transforms {
             let processed = transforms::process(ctx, call, &updated, &template, &plan.template, &values).await?;
-            template = Template::read_processed(&processed).map_err(template_error)?;
+            template = Arc::new(read_template(&stack.scope, &processed, Template::read_processed).await?);
             options.original_template = Some(std::mem::replace(&mut plan.template, processed));
         }
-        self.check_protections(&validation::check(ctx, &updated, &template, &values)?, is_stored)?;
+        if template.resources.values().any(Resource::has_function_as_policy) {
+            ctx.require(INTEGRITY, "A function in DeletionPolicy or UpdateReplacePolicy")?;
+        }
+        let region = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
+        let checked = template.clone();
+        let check = move || validation::check(&region, &updated, &checked, &values, is_stored);
+        self.check_resource_types(&evaluate(&stack.scope, check).await??)?;
         let (needed, _) = capabilities(&template);
         if !needed.iter().all(|capability| self.has_capability(capability)) {
             return Err(insufficient(&needed));
@@ -250,30 +261,30 @@ impl StackInput {
             |given: &String| given == needed || (given == "CAPABILITY_NAMED_IAM" && needed == "CAPABILITY_IAM");
         self.capabilities.iter().any(covers)
     }
+}
 
-    /// Returns the validated values of the request's parameters.
-    fn given_parameters(
-        &self,
-        template: &Template,
-        current: Option<&Plan>,
-    ) -> Result<BTreeMap<String, String>, AwsError> {
-        // The values in use include the defaults of the current template, which the new one may change.
-        let in_use =
-            |current: &Plan| Some(Template::read_stored(&current.template).ok()?.with_defaults(&current.parameters));
-        let previous = current.and_then(in_use).unwrap_or_default();
-        let declared: BTreeSet<&String> = template.parameters.iter().map(|parameter| &parameter.name).collect();
-        let mut parameters = BTreeMap::new();
-        for parameter in &self.parameters {
-            let Some(name) = &parameter.parameter_key else { continue };
-            let value = match parameter.use_previous_value {
-                true if !declared.contains(name) => None,
-                // None: the parameter is new, and its default applies.
-                true => previous.get(name).cloned(),
-                false => Some(parameter.parameter_value.clone().unwrap_or_default()),
-            };
-            parameters.extend(value.map(|value| (name.clone(), value)));
-        }
-        template.parameters_of(&parameters).map_err(template_error)?;
-        Ok(parameters)
+/// Returns the validated values of a request's parameters.
+fn given_parameters(
+    given: &[Parameter],
+    template: &Template,
+    current: Option<&Plan>,
+) -> Result<BTreeMap<String, String>, AwsError> {
+    // The values in use include the defaults of the current template, which the new one may change.
+    let in_use =
+        |current: &Plan| Some(Template::read_stored(&current.template).ok()?.with_defaults(&current.parameters));
+    let previous = current.and_then(in_use).unwrap_or_default();
+    let declared: BTreeSet<&String> = template.parameters.iter().map(|parameter| &parameter.name).collect();
+    let mut parameters = BTreeMap::new();
+    for parameter in given {
+        let Some(name) = &parameter.parameter_key else { continue };
+        let value = match parameter.use_previous_value {
+            true if !declared.contains(name) => None,
+            // None: the parameter is new, and its default applies.
+            true => previous.get(name).cloned(),
+            false => Some(parameter.parameter_value.clone().unwrap_or_default()),
+        };
+        parameters.extend(value.map(|value| (name.clone(), value)));
     }
+    template.parameters_of(&parameters).map_err(template_error)?;
+    Ok(parameters)
 }

@@ -9,6 +9,19 @@ use tokio::time::Instant;
 
 const TRIGGER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Validates the triggers of a `RollbackConfiguration`.
+pub fn check_triggers(configuration: &Map<String, Value>) -> Result<(), AwsError> {
+    for trigger in configuration.get("RollbackTriggers").and_then(Value::as_array).into_iter().flatten() {
+        if !matches!(trigger["Type"].as_str(), Some("AWS::CloudWatch::Alarm" | "AWS::CloudWatch::CompositeAlarm")) {
+            return Err(invalid("Rollback Trigger Type not supported"));
+        }
+        if !trigger["Arn"].as_str().is_some_and(|arn| arn.contains(":alarm:")) {
+            return Err(invalid("RelativeId of a Rollback Trigger's ARN is incorrect"));
+        }
+    }
+    Ok(())
+}
+
 impl Execution {
     fn trigger_arns(&self) -> Vec<String> {
         let configuration = self.stack.options.rollback_configuration();

@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 const NAME_CHARS_MAX: usize = 128;
-/// The aws CLI's `deploy` searches for this text.
+/// The status of a stack that has only change sets.
+pub const REVIEW: &str = "REVIEW_IN_PROGRESS";
+/// Clients search for this text.
 pub const NO_CHANGES: &str = "No updates are to be performed.";
 
 #[derive(Clone, Deserialize)]
@@ -75,20 +77,34 @@ pub fn new_stack(ctx: &Context, call: &Call, name: &str, plan: Plan) -> Stack {
 /// Validates the name of a new stack.
 pub fn check_name(name: &str) -> Result<(), AwsError> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    match name.starts_with(|c: char| c.is_ascii_alphabetic())
-        && name.chars().all(is_valid)
-        && name.len() <= NAME_CHARS_MAX
-    {
-        true => Ok(()),
-        false => Err(invalid(format!(
-            "1 validation error detected: Value '{name}' at 'stackName' failed to satisfy constraint: Member must satisfy \
-             regular expression pattern: [a-zA-Z][-a-zA-Z0-9]*, with at most {NAME_CHARS_MAX} characters"
-        ))),
-    }
+    let constraint = if !name.starts_with(|c: char| c.is_ascii_alphabetic()) || !name.chars().all(is_valid) {
+        "satisfy regular expression pattern: [a-zA-Z][-a-zA-Z0-9]*|arn:[-a-zA-Z0-9:/._+]*".to_owned()
+    } else if name.len() > NAME_CHARS_MAX {
+        format!("have length less than or equal to {NAME_CHARS_MAX}")
+    } else {
+        return Ok(());
+    };
+    Err(invalid(format!(
+        "1 validation error detected: Value '{name}' at 'stackName' failed to satisfy constraint: Member must {constraint}"
+    )))
 }
 
 pub fn already_exists(name: &str) -> AwsError {
     AwsError::client("AlreadyExistsException", format!("Stack [{name}] already exists"))
+}
+
+/// As at AWS, a stack under review is created with its id, and its change sets become obsolete.
+fn create_reviewed(ctx: &Context, reviewed: &Versioned<Stack>, new: &Stack) -> Result<Change<Value>, AwsError> {
+    let stack = Stack {
+        id: reviewed.record.id.clone(),
+        created_unix_ms: reviewed.record.created_unix_ms,
+        started_unix_ms: ctx.clock.unix_ms().max(reviewed.record.started_unix_ms + 1),
+        is_protected: new.is_protected || reviewed.record.is_protected,
+        policy: new.policy.clone().or_else(|| reviewed.record.policy.clone()),
+        ..new.clone()
+    };
+    let ops = stack.put_with_event(stack.started_unix_ms)?;
+    Ok(Change { compares: vec![reviewed.unchanged()], ops, response: json!({"StackId": stack.arn()}) })
 }
 
 pub struct CreateStack;
@@ -130,7 +146,7 @@ impl ResourceOperation for CreateStack {
             nesting: parent.as_ref().map(|parent| nesting::below(ctx, parent)).transpose()?,
             role_arn: parent.and_then(|parent| parent.role_arn),
             policy: request.input.policies(ctx, call).await?.0,
-            description: template.description,
+            description: template.description.clone(),
             is_protected: request.enable_termination_protection,
             token: request.client_request_token.clone(),
             plan,
@@ -142,6 +158,9 @@ impl ResourceOperation for CreateStack {
         ctx.set_permissions(call, &mut stack, request.input.role_arn.as_ref()).await?;
         ctx.commit(call, || async {
             if let Some(stored) = ctx.store().find::<Stack>(call, stack.key()).await? {
+                if stored.record.status == REVIEW && stack.nesting.is_none() {
+                    return create_reviewed(ctx, &stored, &stack);
+                }
                 // A retry of the request succeeds.
                 return match (&stack.token, &stored.record.token) {
                     (Some(new), Some(old)) if new == old => {
@@ -221,7 +240,7 @@ impl ResourceOperation for UpdateStack {
             }
             let (stack, response) = (&stored.record, json!({"StackId": stored.record.arn()}));
             let refusal = match check_updatable(stack) {
-                Ok(()) if forecast(ctx, stack, &planned)?.has_changes() => None,
+                Ok(()) if forecast(ctx, stack, &planned).await?.has_changes() => None,
                 Ok(()) => Some(invalid(NO_CHANGES)),
                 Err(e) => Some(e),
             };
@@ -236,6 +255,7 @@ impl ResourceOperation for UpdateStack {
             let now = ctx.clock.unix_ms();
             let stack = &mut stored.record;
             start_update(stack, now, planned.plan, planned.options);
+            stack.change_set = None;
             stack.token.clone_from(&request.client_request_token);
             stack.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
             stack.policy_during_update.clone_from(&policy_during_update);
@@ -306,7 +326,7 @@ impl ResourceOperation for DeleteStack {
             }
             let exports: Vec<&String> = stack.outputs.iter().filter_map(|output| output.export.as_ref()).collect();
             let stacks = if exports.is_empty() { Vec::new() } else { ctx.all::<Stack>(call).await? };
-            if let Some((export, importer)) = imports::first_in_use(ctx, &stacks, stack, &exports).await {
+            if let Some((export, importer)) = imports::first_in_use(ctx, &stacks, stack, &exports).await? {
                 // As at AWS, the request succeeds, and the stack returns to its status with the reason.
                 let (status, reason) = ("DELETE_IN_PROGRESS".to_owned(), "User Initiated".to_owned());
                 let mut canceled =
@@ -331,9 +351,10 @@ impl ResourceOperation for DeleteStack {
             }
             ctx.set_permissions(call, stack, request.role_arn.as_ref()).await?;
             stack.started_unix_ms = now;
+            stack.deleted_unix_ms = now;
             stack.reason = "User Initiated".to_owned();
             // A stack under review has no resources yet.
-            let is_new = stack.status == "REVIEW_IN_PROGRESS";
+            let is_new = stack.status == REVIEW;
             stack.status = if is_new { "DELETE_COMPLETE" } else { "DELETE_IN_PROGRESS" }.to_owned();
             let mut ops = stack.event(now)?;
             match is_new {
@@ -349,7 +370,6 @@ impl ResourceOperation for DeleteStack {
 /// Moves a deleted stack to the records that are found by id only.
 pub fn archive(stack: &mut Stack, now_unix_ms: i64) -> Result<Vec<Op>, AwsError> {
     stack.deleted_unix_ms = now_unix_ms;
-    stack.outputs.clear();
     let change_sets = change_sets_prefix(&stack.scope, &stack.id);
     let handles = crate::signals::handles_prefix(&stack.scope, &stack.id);
     let ops = vec![

@@ -146,12 +146,12 @@ impl Worker {
             },
             Form::List | Form::Kms | Form::Map | Form::Group => Tags::new(),
         };
-        for (operation, request) in tagging.steps(id, &description, change, current) {
-            let Attempted { result, was_retried } = self.attempt(kind, operation, request).await;
+        for step in self.unique(tagging.steps(id, &description, change, current)) {
+            let Attempted { result, was_retried } = self.call_step(kind, &step).await;
             match result {
                 Ok(_) => *is_changed = true,
                 // The service refuses to remove the invalid key that has failed the update.
-                Err(e) if self.stack.is_rollback() && operation == tagging.remove && is_invalid(&e) => {}
+                Err(e) if self.stack.is_rollback() && step.operation == tagging.remove && is_invalid(&e) => {}
                 Err(e) => {
                     *is_changed |= e.status >= 500 || was_retried;
                     return Err(e);

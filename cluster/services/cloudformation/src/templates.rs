@@ -1,7 +1,7 @@
 //! GetTemplate, GetTemplateSummary, ValidateTemplate.
 
-use crate::context::template_error;
 use crate::describe::named_stack;
+use crate::evaluation::read_template;
 use crate::prelude::*;
 use crate::request::{TEMPLATE_URL, set_key};
 use crate::resource_import::identifiers;
@@ -37,6 +37,9 @@ impl ResourceOperation for GetTemplate {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (plan, options) = match (&request.change_set_name, &request.stack_name) {
+            (Some(name), None) if !name.starts_with("arn:") => {
+                return Err(invalid("StackName is a required parameter."));
+            }
             (Some(name), stack) => {
                 let set = change_sets::find(ctx, call, name, stack.as_deref()).await?.1.record;
                 (set.plan, set.options)
@@ -80,7 +83,7 @@ impl ResourceOperation for ValidateTemplate {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let text = request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?;
-        let template = Template::read(&text).map_err(template_error)?;
+        let template = read_template(&call.scope, &text, Template::read).await?;
         let parameters = template.parameters.iter().map(|parameter| {
             json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "NoEcho": parameter.no_echo,
             "Description": parameter.description})
@@ -107,12 +110,16 @@ impl ResourceOperation for GetTemplateSummary {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let template = match &request.stack_name {
-            Some(stack) => Template::read_stored(&ctx.stack(call, stack).await?.record.plan.template),
-            None => Template::read(
-                &request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?,
-            ),
+            Some(stack) => {
+                let text = ctx.stack(call, stack).await?.record.plan.template;
+                read_template(&call.scope, &text, Template::read_stored).await?
+            }
+            None => {
+                let text =
+                    request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?;
+                read_template(&call.scope, &text, Template::read).await?
+            }
         };
-        let template = template.map_err(template_error)?;
         let parameters = template.parameters.iter().map(|parameter| {
             json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "ParameterType": parameter.kind,
             "NoEcho": parameter.no_echo, "Description": parameter.description,

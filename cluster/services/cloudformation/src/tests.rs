@@ -6,8 +6,9 @@ use crate::prelude::*;
 use crate::record::{deleted_key, stack_key};
 use crate::tasks::{ExecuteStacks, ExpireDeletedStacks};
 use breakwater_meta::records::to_stored;
-use breakwater_resources::TaskStatus;
+use breakwater_resources::{Evaluator, TaskStatus};
 use breakwater_service_testkit::{TestNode, assert_response_members};
+use futures::FutureExt;
 
 const TEMPLATE: &str = "Resources: {A: {Type: AWS::CDK::Metadata}}";
 
@@ -91,6 +92,57 @@ async fn a_stack_of_format_7_keeps_its_zone_names() {
     fixture.execute().await;
     let stack = fixture.stack("old").await;
     assert_eq!((stack.status.as_str(), stack.has_aws_zone_names), ("UPDATE_COMPLETE", false));
+}
+
+#[tokio::test]
+async fn a_step_is_retried_with_its_receipt_after_transient_errors() {
+    let fixture = Fixture::start().await;
+    let gateway = &fixture.node.gateway;
+    let errors = [("TooManyRequestsException", 429), ("InternalFailure", 500), ("ServiceUnavailable", 503)];
+    for (code, status) in errors {
+        gateway.respond("AddUserToGroup", Err(AwsError::new(code, status, "Retry.")));
+    }
+    gateway.respond("AddUserToGroup", Ok(json!({})));
+    let template = "Resources: {A: {Type: AWS::IAM::UserToGroupAddition, Properties: {GroupName: g, Users: [a, b]}}}";
+    let request = json!({"StackName": "a", "TemplateBody": template, "Capabilities": ["CAPABILITY_NAMED_IAM"]});
+    fixture.invoke("CreateStack", request).await;
+    fixture.execute().await;
+    assert_eq!(fixture.stack("a").await.status, "CREATE_COMPLETE");
+    let mut receipts = Vec::from_iter(gateway.take_calls().into_iter().map(|call| call.receipt.unwrap()));
+    assert_eq!(receipts.len(), errors.len() + 2);
+    receipts.dedup();
+    assert_eq!(receipts.len(), 2);
+}
+
+#[tokio::test]
+async fn templates_are_read_on_the_pool_of_evaluations() {
+    const WAITING: Evaluator = Evaluator::new("test.waiting");
+    const ACCOUNT: &str = "444455556666";
+    let mut fixture = Fixture::start().await;
+    // Other tests of this process must not be throttled.
+    fixture.node.scope.account = ACCOUNT.parse().unwrap();
+    let request = json!({"StackName": "a", "TemplateBody": TEMPLATE});
+    fixture.invoke("CreateStack", request.clone()).await;
+    // Each evaluation runs until its future is dropped.
+    let (starts, started) = std::sync::mpsc::channel();
+    let submit = || {
+        let starts = starts.clone();
+        let mut waiting = Box::pin(WAITING.run(ACCOUNT, move |budget| {
+            let _ = starts.send(());
+            while budget.charge(10_000).is_ok() {
+                std::thread::sleep(std::time::Duration::from_millis(100));
+            }
+        }));
+        waiting.as_mut().now_or_never().is_none().then_some(waiting)
+    };
+    // The queue stays full once the four threads that an account gets are busy.
+    let mut submitted = Vec::from_iter(std::iter::from_fn(submit));
+    started.iter().take(4).for_each(drop);
+    submitted.extend(std::iter::from_fn(submit));
+    for operation in ["CreateStack", "DescribeStacks", "GetTemplateSummary", "UpdateStack", "ValidateTemplate"] {
+        let refused = fixture.node.invoke("cloudformation", operation, request.clone()).await.unwrap_err();
+        assert_eq!(refused.code, "Throttling", "{operation}");
+    }
 }
 
 #[test]

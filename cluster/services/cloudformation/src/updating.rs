@@ -58,6 +58,10 @@ impl Worker {
                 None => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
             },
         };
+        let outcome = match outcome {
+            Ok(attributes) => self.concealed_attributes(kind, &properties, attributes).await,
+            stopped => stopped,
+        };
         if let Err(Stop::Retry) = outcome {
             return Err(Stop::Retry);
         }
@@ -128,10 +132,10 @@ impl Worker {
                 Err(e) => return Err(failed(e)),
             }
         }
-        for (operation, request) in (kind.update)(&update) {
+        for step in self.unique((kind.update)(&update)) {
             let is_removal =
-                ["Delete", "Deregister", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));
-            let Attempted { result, was_retried } = self.attempt(kind, operation, request).await;
+                ["Delete", "Deregister", "Detach", "Remove"].iter().any(|verb| step.operation.starts_with(verb));
+            let Attempted { result, was_retried } = self.call_step(kind, &step).await;
             match result {
                 Err(e) if !(is_missing(&e) && (is_removal || (is_partial && update.is_rollback))) => {
                     *is_changed |= e.status >= 500 || was_retried;
@@ -143,8 +147,8 @@ impl Worker {
         }
         if (kind.after_update)(&update, &update.description).is_some() {
             let description = self.describe(kind, id).await.map_err(failed)?.unwrap_or_default();
-            if let Some((operation, request)) = (kind.after_update)(&update, &description) {
-                self.call(kind, operation, request).await.map_err(failed)?;
+            for step in self.unique((kind.after_update)(&update, &description)) {
+                self.call_step(kind, &step).await.result.map_err(failed)?;
             }
         }
         self.wait_until_ready(kind, id).await

@@ -2,6 +2,10 @@
 //!
 //! Only the execution writes the stack's record. Workers send it their resource, and wait until that is stored.
 
+mod delivery;
+
+pub use delivery::is_transient;
+
 use crate::building::new_suffix;
 use crate::execution::{Execution, Stop};
 use crate::masking;
@@ -39,7 +43,8 @@ struct Save {
 
 pub struct Worker {
     pub ctx: Arc<Context>,
-    pub client: Client,
+    /// Only [`delivery`] uses it.
+    client: Client,
     /// The stack as it was when its current status began.
     pub stack: Arc<Stack>,
     pub resource: StackResource,
@@ -47,13 +52,22 @@ pub struct Worker {
     /// The resource as it was when the work began.
     original: Replaced,
     is_replaced: bool,
+    /// A fault point has ended the worker. It makes no further call, and stores nothing.
+    is_ended: AtomicBool,
     index: usize,
     flags: Arc<Flags>,
     saves: mpsc::UnboundedSender<Save>,
 }
 
 impl Worker {
+    fn has_ended(&self) -> bool {
+        self.is_ended.load(Ordering::Relaxed)
+    }
+
     pub async fn store(&self, has_event: bool) -> Result<(), Stop> {
+        if self.has_ended() {
+            return Err(Stop::Retry);
+        }
         let (stored, is_stored) = oneshot::channel();
         let (resource, details) = (self.resource.clone(), self.details.clone());
         let replaced = self.is_replaced.then(|| self.original.clone());
@@ -107,7 +121,7 @@ impl Worker {
 
     /// Waits before the next poll, unless the wait has to end.
     pub async fn pause(&self) -> Result<(), Stop> {
-        if self.flags.is_interrupted.load(Ordering::Relaxed) {
+        if self.flags.is_interrupted.load(Ordering::Relaxed) || self.has_ended() {
             return Err(Stop::Retry);
         }
         if self.is_cancelled() && self.resource.status == "CREATE_IN_PROGRESS" {
@@ -173,6 +187,7 @@ impl Workers {
             stack: self.stack.clone(),
             original: (resource.clone(), details.clone()),
             is_replaced: false,
+            is_ended: AtomicBool::new(false),
             details,
             resource,
             index,
@@ -219,7 +234,7 @@ impl Workers {
         }
     }
 
-    fn interrupt(&mut self, stop: Stop) {
+    pub fn interrupt(&mut self, stop: Stop) {
         self.flags.is_interrupted.store(true, Ordering::Relaxed);
         self.stop.get_or_insert(stop);
     }

@@ -5,6 +5,7 @@ use super::reading::{Reading, is_readable};
 use super::records::{ResourceDrift, ResourceStatus};
 use crate::calls::status_reason;
 use crate::environment::mirrored;
+use crate::evaluation::evaluate;
 use crate::kinds::tags::{merge_tags, tag_list};
 use crate::kinds::{self, Kind, Properties};
 use crate::masking::{masked, secret_attributes, secrets_of};
@@ -44,18 +45,21 @@ struct Findings {
 }
 
 impl<'a> Checker<'a> {
-    pub fn new(ctx: &'a Context, caller: Arc<Principal>, stack: &'a Stack) -> Checker<'a> {
+    pub async fn new(ctx: &'a Context, caller: Arc<Principal>, stack: &'a Stack) -> Result<Checker<'a>, AwsError> {
+        let plan = stack.plan.clone();
+        let options = stack.options.clone();
+        let read = move || (Template::read_stored(&plan.template).ok(), secrets_of(&plan, &options));
+        let (template, mut secrets) = evaluate(&stack.scope, read).await?;
         let others = mirrored(ctx, &stack.scope).into_iter().filter(|other| other.id != stack.id);
-        let mut secrets = secrets_of(&stack.plan, &stack.options);
         secrets.extend(secret_attributes(&stack.resources).chain(stack.no_echo_values()));
-        Checker {
+        Ok(Checker {
             ctx,
             client: ctx.client(caller),
             stack,
-            template: Template::read_stored(&stack.plan.template).ok(),
+            template,
             secrets,
             all_resources: others.flat_map(|other| other.resources).chain(stack.resources.clone()).collect(),
-        }
+        })
     }
 
     /// The resource must be [checkable](is_checkable).

@@ -139,7 +139,7 @@ impl ResourceOperation for DetectStackResourceDrift {
             if !is_checkable(deployed) {
                 return Err(invalid(format!("Drift detection is not supported for ResourceType [{}]", deployed.kind)));
             }
-            let result = Checker::new(ctx, call.principal.clone(), stack).check(deployed).await;
+            let result = Checker::new(ctx, call.principal.clone(), stack).await?.check(deployed).await;
             let response = json!({"StackResourceDrift": result.describe(stack, deployed)});
             let summary = ctx.store().find(call, summary_key(stack)).await?;
             let (compare, ops) = store_results(stack, summary, &[result], ctx.clock.unix_ms())?;

@@ -71,7 +71,8 @@ async fn detect(ctx: Arc<Context>, leadership: Leadership, key: Vec<u8>) -> Resu
         is_checkable(deployed) && (logical_ids.is_empty() || logical_ids.contains(&deployed.logical))
     };
     let resources: Vec<&StackResource> = stack.resources.iter().filter(is_selected).collect();
-    let (checker, mut statuses) = (Checker::new(&ctx, caller.principal(), stack), Vec::new());
+    let checker = Checker::new(&ctx, caller.principal(), stack).await.map_err(|e| TaskError::other(e.message))?;
+    let mut statuses = Vec::new();
     // A stack with nothing to check gets a summary too.
     for batch in 0..resources.len().div_ceil(CONCURRENCY_MAX).max(1) {
         let checks = resources.iter().skip(batch * CONCURRENCY_MAX).take(CONCURRENCY_MAX);

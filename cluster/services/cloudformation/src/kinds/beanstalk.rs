@@ -172,10 +172,9 @@ fn terminate<'w>(worker: &'w Worker, name: &'w str) -> BoxFuture<'w, Result<(), 
         let describe = || async { worker.describe(&ENVIRONMENT, name).await.map_err(failed) };
         let (started, since_unix_ms) = (Instant::now(), worker.resource.changed_unix_ms);
         if describe().await?.is_some_and(|environment| environment["Status"] != "Terminating") {
-            worker
-                .call_to_delete(&ENVIRONMENT, "TerminateEnvironment", json!({"EnvironmentName": name}))
-                .await?
-                .map_err(failed)?;
+            for step in worker.unique([("TerminateEnvironment", json!({"EnvironmentName": name}))]) {
+                worker.call_to_delete(&ENVIRONMENT, &step).await?.map_err(failed)?;
+            }
         }
         while let Some(environment) = describe().await? {
             if environment["Status"] != "Terminating" {

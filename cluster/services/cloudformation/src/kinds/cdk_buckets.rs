@@ -3,7 +3,6 @@
 use super::cdk::required;
 use super::*;
 use crate::calls::{is_missing, status_reason};
-use crate::dynamic_references;
 use breakwater_aws::AwsError;
 
 /// The CDK removes this tag when the option is switched off, before the resource is deleted. The objects must then stay.
@@ -16,7 +15,7 @@ struct AutoDeleteObjects;
 
 /// Unlike [`Worker::call`], this doesn't resolve dynamic references: the key of an object may look like one.
 async fn call(worker: &Worker, operation: &'static str, request: Value) -> Result<Value, AwsError> {
-    worker.client.attempt(AUTO_DELETE_OBJECTS.service, operation, request).await.result
+    worker.deliver(AUTO_DELETE_OBJECTS.service, operation, request, None).await.result
 }
 
 /// Adds a statement to the bucket's policy, so that writers can't refill the bucket.
@@ -58,9 +57,7 @@ async fn delete_page(worker: &Worker, bucket: &str) -> Result<bool, AwsError> {
 
 async fn empty(worker: &Worker) -> Result<(), Stop> {
     let failed = |e: AwsError| Stop::Failed(status_reason(&AUTO_DELETE_OBJECTS, &e));
-    let mut bucket = json!(worker.resource.physical);
-    dynamic_references::resolve(&worker.client, &mut bucket).await.map_err(Stop::Failed)?;
-    let bucket = bucket.as_str().unwrap_or_default();
+    let bucket = &worker.resolve_text(&worker.resource.physical).await?;
     let tagging = match call(worker, "GetBucketTagging", json!({"Bucket": bucket})).await {
         // The bucket is gone, or has no tags.
         Err(e) if is_missing(&e) => return Ok(()),
@@ -82,7 +79,7 @@ async fn empty(worker: &Worker) -> Result<(), Stop> {
 impl Handler for AutoDeleteObjects {
     fn create<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<Value, Stop>> {
         Box::pin(async move {
-            worker.resource.physical = required(properties, "BucketName")?;
+            worker.resource.physical = worker.resolve_plain(required(properties, "BucketName")?).await?;
             Ok(json!({}))
         })
     }

@@ -33,7 +33,7 @@ async fn change_rules(
 impl Handler for RestrictDefaultGroup {
     fn create<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<Value, Stop>> {
         Box::pin(async move {
-            let group = required(properties, "DefaultSecurityGroupId")?;
+            let group = worker.resolve_plain(required(properties, "DefaultSecurityGroupId")?).await?;
             let operations = ["RevokeSecurityGroupIngress", "RevokeSecurityGroupEgress"];
             change_rules(worker, &group, operations, |code| code == "InvalidPermission.NotFound").await?;
             worker.resource.physical = group;

@@ -113,7 +113,7 @@ impl Worker {
                 message["OldResourceProperties"] = old.clone().into();
             }
             let input = json!({"TopicArn": topic, "Subject": SUBJECT, "Message": message.to_string()});
-            let published = self.client.call_once(&receipt, CUSTOM.service, "Publish", input).await;
+            let published = self.deliver(CUSTOM.service, "Publish", input, Some(&receipt)).await.result;
             published.map_err(|e| Stop::Failed(status_reason(&CUSTOM, &e)))?;
             self.details.wait.is_sent = true;
             self.store(false).await?;

@@ -37,7 +37,8 @@ fn expiry_attribute(properties: &Properties) -> Option<&Value> {
 
 fn update_time_to_live(update: &Update<'_>) -> Vec<Step> {
     let (description, new) = (&update.response["TimeToLiveDescription"], expiry_attribute(&update.new.effective));
-    let current = description.get("AttributeName").filter(|_| description["TimeToLiveStatus"] == "ENABLED");
+    let is_enabled = matches!(description["TimeToLiveStatus"].as_str(), Some("ENABLED" | "ENABLING"));
+    let current = description.get("AttributeName").filter(|_| is_enabled);
     if !update.differs("TimeToLiveSpecification") || current == new {
         return vec![];
     }

@@ -160,7 +160,7 @@ pub struct Kind {
     pub id: Id,
     /// With [`Id::Created`]: the id, from the name and the properties, in the cases where the service doesn't assign it.
     pub known_id: fn(&str, &Properties) -> Option<String>,
-    /// Calls after the creation. They must be idempotent.
+    /// Calls after the creation. Like those of an update and a deletion, each has a receipt, and so is made once.
     pub complete: fn(&str, &Properties) -> Vec<Step>,
     /// The attribute that `complete` gets instead of the physical id.
     pub completed_by: Option<&'static str>,

@@ -82,7 +82,7 @@ async fn write(worker: &Worker, current: Properties, database: &Value) -> Result
     }
     // `Worker::call` would resolve what looks like a dynamic reference in the value.
     let request = json!({"SecretId": worker.resource.physical, "SecretString": Value::Object(members).to_string()});
-    worker.client.attempt(ATTACHMENT.service, "PutSecretValue", request).await.result.map(drop).map_err(failed)
+    worker.deliver(ATTACHMENT.service, "PutSecretValue", request, None).await.result.map(drop).map_err(failed)
 }
 
 async fn attach(worker: &mut Worker, properties: &Properties) -> Result<Value, Stop> {

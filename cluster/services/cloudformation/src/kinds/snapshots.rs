@@ -2,9 +2,9 @@
 
 use super::*;
 
-/// Takes an ARN or a name.
+/// Takes an ARN or a name. A dynamic reference in the name has colons.
 fn name_in(id: &str) -> &str {
-    id.strip_prefix("arn:").and_then(|rest| rest.rsplit(':').next()).unwrap_or(id)
+    id.strip_prefix("arn:").and_then(|rest| rest.splitn(6, ':').last()).unwrap_or(id)
 }
 
 /// The attributes have the names of the description's members.

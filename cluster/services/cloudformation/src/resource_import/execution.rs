@@ -1,7 +1,7 @@
 //! Executes an import, and its rollback.
 
 use super::ROLLING_BACK;
-use super::identifiers::{check_name, check_unowned, locate};
+use super::identifiers::{check_name, check_unowned};
 use crate::comparison::{notice, refusal};
 use crate::environment::mirrored;
 use crate::execution::{Execution, Stop};
@@ -97,7 +97,7 @@ impl Worker {
             return Err(Stop::Failed(reason));
         }
         let failed = |e: AwsError| Stop::Failed(e.message.into_owned());
-        let (_, description) = locate(&self.client, kind, &import.physical).await.map_err(failed)?;
+        let (_, description) = self.locate(kind, &import.physical).await?;
         // The mirror has this stack's import, and so every import that began earlier.
         check_unowned(&mirrored(&self.ctx, &stack.scope), &stack, kind, import).map_err(failed)?;
         check_name(&stack, kind, &import.physical, &description, &given.effective).map_err(failed)?;

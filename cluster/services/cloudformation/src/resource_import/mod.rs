@@ -3,7 +3,7 @@
 //! An import only reads resources: neither it nor its rollback changes or deletes one.
 
 mod execution;
-mod identifiers;
+pub mod identifiers;
 mod request;
 
 pub use identifiers::identifiers;

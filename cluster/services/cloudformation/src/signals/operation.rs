@@ -1,6 +1,7 @@
 //! SignalResource.
 
 use super::inbox::{self, Inbox, Signal};
+use crate::evaluation::read_template;
 use crate::prelude::*;
 use breakwater_templates::Template;
 
@@ -37,15 +38,18 @@ pub async fn plan(ctx: &Context, stack: &Stack, request: &Request) -> Result<Cha
     if !inbox.add(Signal { unique_id: unique_id.clone(), is_success: status == "SUCCESS", ..Signal::default() })? {
         return Ok(Change { compares: vec![], ops: vec![], response: json!({}) });
     }
-    let is_declared =
-        || Template::read_stored(&stack.plan.template).is_ok_and(|all| all.resources.contains_key(logical));
+    let is_declared = stack.resource(logical).is_some()
+        || read_template(&stack.scope, &stack.plan.template, Template::read_stored)
+            .await?
+            .resources
+            .contains_key(logical);
     match stack.resource(logical) {
         Some(deployed)
             if deployed.changed_unix_ms >= stack.started_unix_ms && !deployed.status.ends_with("_IN_PROGRESS") =>
         {
             Err(invalid(format!("Resource {logical} is in {} state and cannot be signaled", deployed.status)))
         }
-        None if !is_declared() => Err(invalid(format!("Resource {logical} does not exist for stack {}", stack.name))),
+        None if !is_declared => Err(invalid(format!("Resource {logical} does not exist for stack {}", stack.name))),
         // The execution changes the stack all the time. A signal that comes too late is deleted with the receipts.
         _ => Ok(Change {
             compares: vec![unchanged, Compare::Exists(stack.key())],

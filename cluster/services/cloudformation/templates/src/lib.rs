@@ -4,7 +4,7 @@
 //! This crate must not: do I/O, or know resource types.
 //!
 //! Parsing and evaluation have limits of depth, steps and bytes ([`Budget`]), which are checked before memory is
-//! allocated.
+//! allocated. Services run them on the kit's pool of evaluations, whose deadline then stops them.
 //!
 //! Start reading at [`Template::read`], then [`Scope::resolve`].
 
@@ -14,6 +14,7 @@ mod document;
 mod extensions;
 mod functions;
 mod parameters;
+mod policies;
 mod references;
 mod rules;
 mod scalars;
@@ -26,6 +27,7 @@ pub use budget::Budget;
 pub use document::{decode, read as read_document};
 pub use functions::{Resolver, Scope, UNKNOWN, has_unknown};
 pub use parameters::{Parameter, Values};
+pub use policies::Policies;
 pub use references::References;
 pub use rules::{Inventory, Lookup};
 pub use scalars::{flag, text};

@@ -1,7 +1,8 @@
 //! Collects the references in a value of a template.
 
+use crate::Scope;
 use crate::sub::{Part, parts};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +35,31 @@ impl References {
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
+    }
+
+    /// Like [`References::add`], but follows only the branch of each `Fn::If` that its condition selects.
+    pub fn add_selected(&mut self, scope: &Scope<'_>, value: &Value) {
+        match value {
+            Value::Array(values) => values.iter().for_each(|value| self.add_selected(scope, value)),
+            Value::Object(members) => self.add_selected_members(scope, members),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+
+    pub fn add_selected_members(&mut self, scope: &Scope<'_>, members: &Map<String, Value>) {
+        if let (1, Some((name, argument))) = (members.len(), members.iter().next()) {
+            self.function(name, argument);
+            if let ("Fn::If", Some([Value::String(condition), yes, no])) =
+                (name.as_str(), argument.as_array().map(Vec::as_slice))
+            {
+                // A condition that can't be evaluated selects nothing.
+                if let Ok(holds) = scope.holds(Some(condition)) {
+                    self.add_selected(scope, if holds { yes } else { no });
+                }
+                return;
+            }
+        }
+        members.values().for_each(|value| self.add_selected(scope, value));
     }
 
     fn function(&mut self, name: &str, argument: &Value) {

@@ -4,7 +4,7 @@ use crate::extensions::LANGUAGE_EXTENSIONS;
 use crate::parameters::Parameter;
 use crate::references::References;
 use crate::scalars::text;
-use crate::{TemplateError, document, invalid, transforms};
+use crate::{TemplateError, document, invalid, policies, transforms};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,6 @@ const MAXIMA: [(&str, &str, usize); 4] = [
     ("Outputs", "outputs", 200),
     ("Mappings", "mappings", 200),
 ];
-const POLICIES: [&str; 4] = ["Delete", "Retain", "RetainExceptOnCreate", "Snapshot"];
 /// The members that the entries of a section may have: section, name in messages, members.
 const MEMBERS: [(&str, &str, &[&str]); 3] = [
     (
@@ -95,10 +94,10 @@ pub struct Resource {
     pub creation_policy: Option<Value>,
     /// With unevaluated functions.
     pub update_policy: Option<Value>,
-    /// `Retain`, `RetainExceptOnCreate`, `Delete` or `Snapshot`.
-    pub deletion_policy: Option<String>,
+    /// `Retain`, `RetainExceptOnCreate`, `Delete` or `Snapshot`, or a function. See [`crate::Scope::policies`].
+    pub deletion_policy: Option<Value>,
     /// `UpdateReplacePolicy`, with the same values.
-    pub replace_policy: Option<String>,
+    pub replace_policy: Option<Value>,
     /// The resources that must be created first.
     pub needs: BTreeSet<String>,
 }
@@ -440,11 +439,7 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
         }
         Some(_) => return invalid("Template format error: DependsOn must be a string or list of strings."),
     }
-    let policy = |attribute: &str| match members.get(attribute) {
-        None => Ok(None),
-        Some(Value::String(policy)) if POLICIES.contains(&policy.as_str()) => Ok(Some(policy.clone())),
-        Some(_) => invalid(format!("Template format error: Unrecognized {attribute} for resource {name}")),
-    };
+    let policy = |attribute: &str| policies::read(&name, attribute, members.get(attribute));
     let (deletion_policy, replace_policy) = (policy("DeletionPolicy")?, policy("UpdateReplacePolicy")?);
     let condition = word(&members, "Condition");
     let (metadata, creation_policy) = (members.remove("Metadata"), members.remove("CreationPolicy"));

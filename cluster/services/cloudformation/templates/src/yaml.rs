@@ -1,6 +1,8 @@
 //! YAML templates: short forms of functions are tags, and aliases are refused.
 
+use crate::budget::too_complex;
 use crate::{TemplateError, invalid};
+use breakwater_evaluation::{Budget, VALUE_BYTES};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value};
 use std::borrow::Cow;
@@ -22,7 +24,9 @@ enum Content {
 
 pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
     let (mut open, mut document) = (Vec::<Open>::new(), None);
+    let budget = Budget::default();
     for event in Parser::new_from_str(text) {
+        budget.reserve(VALUE_BYTES).map_err(too_complex)?;
         let (event, span) = event.map_err(|e| malformed(&e))?;
         let complete = match event {
             Event::SequenceStart(..) | Event::MappingStart(..) if open.len() == DEPTH_MAX => return too_deep(),

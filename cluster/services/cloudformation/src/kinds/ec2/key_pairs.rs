@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::calls::{is_missing, status_reason};
-use crate::dynamic_references;
+use crate::worker::is_transient;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 const MATERIAL: &str = "PublicKeyMaterial";
@@ -54,10 +54,14 @@ async fn create(worker: &mut Worker, name: &str, properties: &Properties) -> Res
     delete(worker, name, properties).await?;
     // References must be resolved before the public key is encoded.
     let mut resolved = Value::Object(properties.clone());
-    dynamic_references::resolve(&worker.client, &mut resolved).await.map_err(Stop::Failed)?;
+    worker.resolve(&mut resolved).await?;
     let Some((operation, request)) = resolved.as_object().and_then(KEY_PAIR.create) else { return Ok(()) };
     let attempted = worker.attempt(&KEY_PAIR, operation, request).await;
-    worker.resource.may_exist = attempted.was_retried || !attempted.result.as_ref().is_err_and(|e| e.status < 500);
+    if attempted.was_retried && attempted.result.as_ref().is_err_and(|e| e.code == "InvalidKeyPair.Duplicate") {
+        // The response with the private key was lost.
+        return Err(Stop::Retry);
+    }
+    worker.resource.may_exist = attempted.was_retried || attempted.result.as_ref().err().is_none_or(is_transient);
     let pair = attempted.result.map_err(failed)?;
     if let Some(key) = pair["KeyMaterial"].as_str() {
         let request = json!({"Name": parameter_name(&pair), "Type": "SecureString", "Value": key, "Overwrite": true});
@@ -87,10 +91,12 @@ impl Handler for KeyPair {
 
     fn delete<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<(), Stop>> {
         Box::pin(async move {
-            match worker.resource.may_exist || !worker.resource.physical.is_empty() {
-                true => delete(worker, &worker.name(&KEY_PAIR, properties), properties).await,
-                false => Ok(()),
-            }
+            let name = match worker.resource.physical.as_str() {
+                "" if !worker.resource.may_exist => return Ok(()),
+                "" => worker.name(&KEY_PAIR, properties),
+                name => name.to_owned(),
+            };
+            delete(worker, &name, properties).await
         })
     }
 }
