@@ -174,7 +174,8 @@ impl Ec2Operation for CreateSecurityGroup {
             let group = new(store, &vpc.id, name, &request.description);
             store.create(&group)?;
             let arn = kinds::SECURITY_GROUP.arn(&store.scope, &group.id).to_string();
-            Ok(json!({"GroupId": group.id, "SecurityGroupArn": arn, "Tags": store.describe_tags(&group.id)?}))
+            let tags = Some(store.describe_tags(&group.id)?).filter(|tags| *tags != json!([]));
+            Ok(json!({"GroupId": group.id, "SecurityGroupArn": arn, "Tags": tags}))
         })
         .await
     }

@@ -128,7 +128,10 @@ impl Ec2Operation for CreateVpc {
         }
         op.transact(|store| {
             let vpc = create(store, block, false)?;
-            Ok(json!({"Vpc": describe(store, &vpc)?}))
+            let mut description = describe(store, &vpc)?;
+            // AWS has the empty list only in this response.
+            description["Ipv6CidrBlockAssociationSet"] = json!([]);
+            Ok(json!({"Vpc": description}))
         })
         .await
     }
