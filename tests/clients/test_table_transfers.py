@@ -351,3 +351,11 @@ def test_transfers_continue_after_the_control_leader_is_killed(region):
     assert len(files) > 1 and len(items) == count
     assert {item["pk"]["S"]: item for item in items} == expected
     wait_for("the removal of the export's copy", lambda: not any(name.startswith("table ") for name in region.groups()))
+
+
+def test_a_line_of_json_may_have_several_items(dynamodb, s3, bucket, imported):
+    first, second, third = (json.dumps({"Item": {"pk": {"S": pk}}}) for pk in "abc")
+    s3.put_object(Bucket=bucket, Key="items.json", Body=f"{first}{second}\n{third}")
+    done = imported(import_request(bucket, "items", InputFormat="DYNAMODB_JSON"))
+    assert (done["ImportStatus"], counts(done)) == ("COMPLETED", (3, 3, 0))
+    assert set(items_of(dynamodb, name_of(done), ConsistentRead=True)) == set("abc")

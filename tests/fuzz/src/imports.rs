@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// A small compressed input can have millions of rows.
 const ROWS_MAX: usize = 1_000;
 
-/// Lines ascend, and an accepted item is the same after it is exported and imported again.
+/// Lines never descend, and an accepted item is the same after it is exported and imported again.
 pub(crate) fn run(data: &[u8]) {
     let Some((choice, object)) = data.split_first() else { return };
     let format = match choice % 4 {
@@ -25,7 +25,7 @@ pub(crate) fn run(data: &[u8]) {
     let keys = Arc::new(Keys { schema: TableSchema { key, local_indexes: Vec::new() }, global_indexes: Vec::new() });
     let mut previous_line = 0;
     for row in Rows::new(Cursor::new(object.to_vec()), compression, format, keys.clone()).take(ROWS_MAX) {
-        assert!(row.line > previous_line);
+        assert!(row.line >= previous_line.max(1));
         previous_line = row.line;
         if let Content::Item(item) = &row.content {
             let exported = Cursor::new(json!({"Item": WireItemRef(item)}).to_string());

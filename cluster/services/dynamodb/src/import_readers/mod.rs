@@ -18,6 +18,7 @@ use breakwater_items::size::check_item_size;
 use breakwater_items::{Item, KeyAttribute, PrimaryKey, TableSchema};
 use csv_rows::CsvRows;
 pub use csv_rows::DELIMITERS;
+use json_lines::JsonRows;
 use lines::Lines;
 use serde::{Deserialize, Serialize};
 use std::io::Read;
@@ -89,7 +90,7 @@ type Input = Box<dyn Read + Send>;
 
 enum State {
     Unopened(Input, Compression, Format),
-    Json(Lines),
+    Json(JsonRows),
     Csv(Box<CsvRows>),
     Finished,
 }
@@ -109,7 +110,7 @@ impl Rows {
     fn open(&self, input: Input, compression: Compression, format: Format) -> Result<State, String> {
         let input = compression::decompress(input, compression).map_err(|e| e.to_string())?;
         Ok(match format {
-            Format::DynamoDbJson => State::Json(Lines::new(input)),
+            Format::DynamoDbJson => State::Json(JsonRows::new(Lines::new(input))),
             Format::Csv { delimiter, header } => {
                 State::Csv(Box::new(CsvRows::new(Lines::new(input), delimiter, header, self.keys.clone())?))
             }
@@ -129,7 +130,7 @@ impl Iterator for Rows {
             state => state,
         };
         let mut row = match &mut state {
-            State::Json(lines) => json_lines::next_row(lines)?,
+            State::Json(rows) => rows.next_row()?,
             State::Csv(rows) => rows.next_row()?,
             State::Unopened(..) | State::Finished => return None,
         };

@@ -221,3 +221,18 @@ fn unused_columns_and_repeated_headers_are_skipped() {
     first.insert("b".to_owned(), AttributeValue::B(vec![1].into()));
     assert_eq!((items, errors), (vec![(2, first), (4, item("b"))], vec![]));
 }
+
+#[test]
+fn a_line_of_json_may_have_several_items() {
+    let object = |pk: &str| format!(r#"{{"Item":{{"pk":{{"S":"{pk}"}}}}}}"#);
+    let [a, b, c, d, e] = ["a", "b", "c", "d", "e"].map(object);
+    let text = format!("{a}{b} \t{c} \r\n{{}} {d},{a}\n{e}");
+    let (items, errors) = read_plain(text.as_bytes(), Format::DynamoDbJson);
+    let item = |(line, pk): (u64, &str)| (line, Item::from([("pk".to_owned(), pk.into())]));
+    assert_eq!(items, [(1, "a"), (1, "b"), (1, "c"), (2, "d"), (3, "e")].map(item));
+    assert_eq!(errors.len(), 2, "{errors:?}");
+    assert!(errors[0].starts_with("2: The object has no member"), "{errors:?}");
+    assert!(errors[1].starts_with("2: The text at column 29 isn't"), "{errors:?}");
+    let rows = Rows::new(Cursor::new(text.clone()), Compression::None, Format::DynamoDbJson, keys());
+    assert_eq!(rows.map(|row| row.bytes).sum::<usize>(), text.len() + 1);
+}

@@ -187,14 +187,14 @@ impl Reading<'_, '_> {
         // A compressed stream can be read only from its start.
         let (seek_started, mut to_skip) = (Instant::now(), rows_done);
         while to_skip > 0 {
-            match reader.next_batch(to_skip).await?.len() {
+            match reader.next_batch(&self.worker.transfer.scope, to_skip).await?.len() {
                 0 => break,
                 skipped => to_skip -= skipped as u64,
             }
         }
         self.turn.extend_for_seek(seek_started.elapsed());
         while let Some(rows_done) = self.progress().rows {
-            let rows = reader.next_batch(u64::MAX).await?;
+            let rows = reader.next_batch(&self.worker.transfer.scope, u64::MAX).await?;
             self.progress().rows = (!rows.is_empty()).then_some(rows_done + rows.len() as u64);
             self.write(rows).await?;
             self.save_if_due().await?;

@@ -1,74 +1,118 @@
-//! Reads the rows of an S3 object in batches. Parsing runs on a blocking thread, which fetches ranges as it needs them.
+//! Reads the rows of an S3 object in batches. Decompression and parsing run on the pool of evaluations.
 
 use super::bucket::{Bucket, Object};
+use super::record::Failure;
 use super::worker::Stop;
 use breakwater_dynamodb::import_readers::{Compression, Format, Keys, Row, Rows};
+use breakwater_resources::{Budget, Evaluator, Exceeded, evaluate};
+use breakwater_types::Scope;
 use parking_lot::Mutex;
-use std::io::{self, Cursor, Read};
+use std::collections::VecDeque;
+use std::io::{self, Read};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
+const IMPORT: Evaluator = Evaluator::new("dynamodb.import");
 const RANGE_BYTES: u64 = 4 << 20;
 const BATCH_ROWS_MAX: usize = 1_024;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Holds S3's error, which the decoders would report as damaged data.
-type ReadError = Arc<Mutex<Option<Stop>>>;
-
-struct Ranges {
-    runtime: Handle,
-    bucket: Bucket,
-    object: Object,
+#[derive(Default)]
+struct Fetched {
+    bytes: VecDeque<u8>,
     /// The start of the next range.
     offset: u64,
-    range: Cursor<Vec<u8>>,
-    error: ReadError,
+    /// S3's error, which the decoders would report as damaged data.
+    error: Option<Stop>,
 }
 
-impl Read for Ranges {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = RANGE_BYTES.min(self.object.size - self.offset);
-        if self.range.position() == self.range.get_ref().len() as u64 && length > 0 {
-            let range = self.runtime.block_on(self.bucket.read(&self.object, self.offset, length));
-            self.range = Cursor::new(range.map_err(|stop| {
-                *self.error.lock() = Some(stop);
-                io::Error::other("failed to read from S3")
-            })?);
-            self.offset += length;
+struct Source {
+    bucket: Bucket,
+    object: Object,
+    fetched: Mutex<Fetched>,
+}
+
+impl Source {
+    /// Fetches the next range, unless this many bytes are unread or the object has ended.
+    async fn fill(&self, bytes_min: usize) -> Result<(), Stop> {
+        let (unread, offset) = {
+            let fetched = self.fetched.lock();
+            (fetched.bytes.len(), fetched.offset)
+        };
+        let length = RANGE_BYTES.min(self.object.size - offset);
+        if unread < bytes_min && length > 0 {
+            let range = self.bucket.read(&self.object, offset, length).await?;
+            let mut fetched = self.fetched.lock();
+            fetched.bytes.extend(&range);
+            fetched.offset += length;
         }
-        self.range.read(buffer)
+        Ok(())
+    }
+}
+
+struct BlockingSource {
+    runtime: Handle,
+    source: Arc<Source>,
+}
+
+impl Read for BlockingSource {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // Empty frames yield no row however many there are. The charge lets the evaluation's deadline stop them.
+        Budget::default().charge(buffer.len()).map_err(io::Error::other)?;
+        if self.source.fetched.lock().bytes.is_empty() {
+            self.runtime.block_on(self.source.fill(1)).map_err(|stop| {
+                self.source.fetched.lock().error = Some(stop);
+                io::Error::other("failed to read from S3")
+            })?;
+        }
+        self.source.fetched.lock().bytes.read(buffer)
     }
 }
 
 pub struct ObjectReader {
     rows: Arc<Mutex<Rows>>,
-    error: ReadError,
+    source: Arc<Source>,
 }
 
 impl ObjectReader {
     pub fn new(bucket: Bucket, object: Object, compression: Compression, format: Format, keys: Arc<Keys>) -> Self {
-        let (runtime, error) = (Handle::current(), ReadError::default());
-        let ranges = Ranges { runtime, bucket, object, offset: 0, range: Cursor::default(), error: error.clone() };
-        ObjectReader { rows: Arc::new(Mutex::new(Rows::new(ranges, compression, format, keys))), error }
+        let source = Arc::new(Source { bucket, object, fetched: Mutex::default() });
+        let input = BlockingSource { runtime: Handle::current(), source: source.clone() };
+        ObjectReader { rows: Arc::new(Mutex::new(Rows::new(input, compression, format, keys))), source }
     }
 
     /// Returns at most `rows_max` rows, and none at the end of the object.
-    pub async fn next_batch(&self, rows_max: u64) -> Result<Vec<Row>, Stop> {
-        let (rows, rows_max) = (self.rows.clone(), rows_max.min(BATCH_ROWS_MAX as u64) as usize);
-        let read = tokio::task::spawn_blocking(move || {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
-            for row in rows.lock().by_ref().take(rows_max) {
-                bytes += row.bytes;
-                batch.push(row);
-                if bytes >= BATCH_BYTES {
-                    break;
-                }
-            }
-            batch
-        });
-        // A panic is passed on, so that the task's guard sets the transfer aside.
-        let batch =
-            read.await.map_err(|e| e.try_into_panic().map_or_else(Stop::retry, |p| std::panic::resume_unwind(p)))?;
-        self.error.lock().take().map_or(Ok(batch), Err)
+    pub async fn next_batch(&self, scope: &Scope, rows_max: u64) -> Result<Vec<Row>, Stop> {
+        // Only a very long row then makes a thread of the pool wait for S3.
+        self.source.fill(2 * BATCH_BYTES).await?;
+        let rows = self.rows.clone();
+        let rows_max = rows_max.min(BATCH_ROWS_MAX as u64) as usize;
+        let batch = evaluate(&IMPORT, scope, move |budget| read_batch(&mut rows.lock(), rows_max, budget)).await;
+        if let Some(stop) = self.source.fetched.lock().error.take() {
+            return Err(stop);
+        }
+        let reason = match batch {
+            Ok(Ok(batch)) => return Ok(batch),
+            Ok(Err(exceeded)) => format!("{exceeded}."),
+            Err(error) if error.code == "ThrottlingException" => return Err(error.into()),
+            Err(error) => error.message.into_owned(),
+        };
+        let message = format!("{} could not be parsed: {reason}", self.source.object.key);
+        Err(Stop::Failed(Failure::new("ItemValidationError", message)))
     }
+}
+
+fn read_batch(rows: &mut Rows, rows_max: usize, budget: &Budget) -> Result<Vec<Row>, Exceeded> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for row in rows.take(rows_max) {
+        // The readers limit the length of each row.
+        budget.reserve(row.bytes)?;
+        bytes += row.bytes;
+        batch.push(row);
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    Ok(batch)
 }
