@@ -145,6 +145,8 @@ impl Router {
         if let Some(local) = self.local.get()
             && node == self.transport.name()
         {
+            // The transport does the same for other nodes.
+            let deadline = deadline + breakwater_runtime::slowdown::grace();
             return tokio::time::timeout_at(deadline, local.answer(group, call, deadline))
                 .await
                 .map_err(|_| CallError::Unknown("no answer in time".to_owned()));
@@ -323,7 +325,7 @@ impl Router {
                     None => RouteError::Unavailable(why),
                 });
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(breakwater_runtime::slowdown::stretch(pause)).await;
             pause = (pause * 3 / 2).min(PAUSE_MAX);
             if unknown.is_some() || older_ms > 0 {
                 age(&mut call.request, older_ms, began);
@@ -428,11 +430,10 @@ impl Router {
 
     /// Waits until all partitions of the table feed what its record asks for: from then on nothing that is written is missed.
     #[boxed]
-    pub async fn await_config(&self, table: &TableRecord, deadline: Instant) {
+    pub async fn await_config(&self, table: &TableRecord, deadline: Instant) -> Result<(), RouteError> {
         let wait =
             |partition| self.leader_by_id(table.id, partition, PartitionRequest::AwaitConfig(table.feeds), deadline);
-        // One without a leader configures itself before it takes the next write.
-        futures::future::join_all(table.partitions.iter().map(wait)).await;
+        futures::future::try_join_all(table.partitions.iter().map(wait)).await.map(drop)
     }
 }
 

@@ -8,6 +8,7 @@
 
 pub mod backups;
 pub mod balancing;
+mod confirmations;
 mod operations;
 pub mod recovery;
 pub mod splitting;

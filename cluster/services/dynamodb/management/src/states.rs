@@ -3,6 +3,7 @@
 //! harmless.
 
 use crate::backups::record::{is_being_read, restore_key};
+use crate::confirmations::Confirmations;
 use crate::operations::restore_table_from_backup::restore_of;
 use breakwater_dynamodb::node::{Context, Front, stats_key};
 use breakwater_dynamodb::tables::{
@@ -24,6 +25,7 @@ pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
     let context = front.context();
     let mut tables_changed = context.tables.changed();
     let mut leaders_changed = context.leaders_changed();
+    let mut confirmations = Confirmations::default();
     loop {
         let mut pause = POLL_INTERVAL;
         if acts() {
@@ -31,6 +33,9 @@ pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
                 let Ok(table) = TableRecord::from_stored(&entry.value) else { continue };
                 if table.global_indexes.iter().any(|index| index.status != TableStatus::Active) {
                     pause = BACKFILL_POLL_INTERVAL;
+                }
+                if table.status == TableStatus::Active && !table.pending.is_empty() {
+                    confirmations.start(&context, &table);
                 }
                 let name = table.name.clone();
                 if let Err(e) = advance(&context, entry, table).await {

@@ -4,6 +4,7 @@ mod admission;
 mod archive;
 mod cache_invalidation;
 mod commits;
+mod configuration;
 mod consumption;
 mod context;
 mod encrypting;

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::replica::Replica;
 use super::rounds::Rounds;
 use super::table_keys::TableKeys;
-use super::{feeder, load, repair, split_parent};
+use super::{configuration, feeder, load, repair, split_parent};
 use crate::partition::{Machine, Partition};
 use crate::rpc::{self, PartitionCall};
 use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
@@ -23,7 +23,11 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// How long replicas are erased without interruption.
+const ERASE_TURN: Duration = Duration::from_millis(200);
 
 pub struct Replicas {
     me: NodeName,
@@ -96,6 +100,7 @@ impl Replicas {
         transport.register(Kind::Item, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(Calls(replicas.clone())));
         transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(WritesHandler(replicas.clone())));
         tokio::spawn(repair::follow(Arc::downgrade(&replicas), shared, replicas.ended_moves.clone()));
+        tokio::spawn(configuration::follow(Arc::downgrade(&replicas), tables.clone()));
         tokio::spawn(replicas.clone().follow(tables));
         replicas
     }
@@ -174,7 +179,7 @@ impl Replicas {
                                 Err(e) => tracing::error!(error = e, "the store can't be searched"),
                             }
                         }
-                        swept |= self.remove_stale(stale, &tables).await;
+                        swept |= self.remove_stale(stale, &tables, &changed).await;
                     }
                     // Written by a newer version: what it says isn't known, so nothing is started or removed.
                     Err(e) => tracing::error!(error = e, "a table's record can't be read"),
@@ -286,7 +291,8 @@ impl Replicas {
     /// Removes what these groups stored here. A group's record is there before anything of it is, and its number is
     /// never used again: so a group that isn't recorded for this node now, read linearizably, was deleted or has moved.
     /// A mirror alone may be old, and proves nothing. False where it could not be confirmed, or a removal failed.
-    async fn remove_stale(&self, stale: BTreeSet<GroupId>, tables: &Mirror) -> bool {
+    /// It also stops early when the tables change, so that new replicas don't wait until a large table is erased.
+    async fn remove_stale(&self, stale: BTreeSet<GroupId>, tables: &Mirror, changed: &watch::Receiver<u64>) -> bool {
         if stale.is_empty() {
             return true;
         }
@@ -304,7 +310,11 @@ impl Replicas {
             return false;
         }
         let mut all = true;
+        let yield_after = Instant::now() + ERASE_TURN;
         for id in stale.into_iter().filter(|id| !wanted.contains_key(id)) {
+            if Instant::now() > yield_after && changed.has_changed().is_ok_and(|has_changed| has_changed) {
+                return false;
+            }
             self.replicas.write().remove(&id);
             match self.groups.remove(id).await {
                 Ok(()) => tracing::info!(group = %id, "replica is removed with its table"),

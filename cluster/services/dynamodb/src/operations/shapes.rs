@@ -191,6 +191,9 @@ pub fn description(table: &TableRecord, holds: impl Fn(&[PartitionRecord]) -> (u
         }
     }
     super::throughput::describe(&mut description, table.billing, &table.limits);
+    if table.status == TableStatus::Active && table.pending.is_updating() {
+        description["TableStatus"] = "UPDATING".into();
+    }
     if let Some(encryption) = &table.encryption {
         if encryption.is_chosen {
             description["SSEDescription"] = encryption::description(encryption, table.is_encrypting);

@@ -1,9 +1,10 @@
 //! DescribeStream.
 
 use super::lineage::{self, ListedShard};
-use super::shard::{Stream, resource, sequence_number, shard_not_found};
+use super::shard::{Stream, not_found, resource, sequence_number, shard_not_found, table_of};
 use crate::node::Context;
 use crate::operations::conditions::until_known_by_arn;
+use crate::operations::errors::from_meta;
 use crate::operations::shapes::{key_schema, seconds};
 use crate::operations::stream_specification::stream_label;
 use crate::operations::validate::Constraints;
@@ -119,12 +120,17 @@ impl Operation for DescribeStream {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let arn = request.stream_arn.unwrap_or_default();
-        let stream = Stream::find(ctx, call, &arn).await?;
+        let name = table_of(call, &arn).ok_or_else(|| not_found(&arn))?;
+        let stream = Stream::of(call, &arn, ctx.table_to_describe(&call.scope, name).await.map_err(from_meta)?)?;
         let limit = request.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(PAGE);
         let start = request.exclusive_start_shard_id.unwrap_or_default();
         let parent_id = request.shard_filter.and_then(|filter| filter.shard_id);
         let parent = parent_id.map(|id| stream.group_of(&id).ok_or_else(|| shard_not_found(&arn, &id))).transpose()?;
-        let listed = list_shards(ctx, call, &stream, parent).await?;
+        // A partition that hasn't started the stream would look like a shard that has ended.
+        let listed = match stream.status() {
+            "ENABLING" => Vec::new(),
+            _ => list_shards(ctx, call, &stream, parent).await?,
+        };
         let mut rest = listed.iter().filter(|shard| stream.shard_id(shard.group) > start);
         let page: Vec<_> = rest.by_ref().take(limit).collect();
         let last = page.last().map(|shard| stream.shard_id(shard.group)).filter(|_| rest.next().is_some());
@@ -133,7 +139,7 @@ impl Operation for DescribeStream {
         let mut description = json!({
             "StreamArn": arn,
             "StreamLabel": stream_label(&stream.record),
-            "StreamStatus": if stream.record.closed_unix_ms.is_some() { "DISABLED" } else { "ENABLED" },
+            "StreamStatus": stream.status(),
             "StreamViewType": stream.record.view.word(),
             "CreationRequestDateTime": seconds(stream.record.created_unix_ms),
             "TableName": stream.table.name,

@@ -59,13 +59,28 @@ pub fn resource(arn: Option<&str>) -> Vec<Arn> {
 impl Stream {
     pub async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<Stream, AwsError> {
         let name = table_of(call, arn).ok_or_else(|| not_found(arn))?;
-        let table = ctx.table(&call.scope, name).await.map_err(from_meta)?;
+        Stream::of(call, arn, ctx.table(&call.scope, name).await.map_err(from_meta)?)
+    }
+
+    /// Finds a stream in its table's record.
+    pub fn of(call: &Call, arn: &str, table: Option<Arc<TableRecord>>) -> Result<Stream, AwsError> {
         let table = table.ok_or_else(|| not_found(arn))?;
         crate::operations::encryption::must_be_accessible(&table)?;
         let now = call.clock.unix_ms();
         let mut streams = table.streams.iter().filter(|stream| is_readable(stream, now));
         let record = streams.find(|stream| stream_arn(&table, stream) == arn).cloned();
         Ok(Stream { record: record.ok_or_else(|| not_found(arn))?, table })
+    }
+
+    /// AWS's `StreamStatus`.
+    pub fn status(&self) -> &'static str {
+        let is_latest = self.table.streams.last().is_some_and(|latest| latest.number == self.record.number);
+        match (self.record.closed_unix_ms, is_latest && self.table.pending.stream) {
+            (None, true) => "ENABLING",
+            (None, false) => "ENABLED",
+            (Some(_), true) => "DISABLING",
+            (Some(_), false) => "DISABLED",
+        }
     }
 
     /// Shard ids sort as their groups do, so parents come before their children.

@@ -9,8 +9,8 @@ pub mod record;
 
 pub use layout_changes::{MoveRecord, RetiredPartition, SplitReason, SplitRecord, is_on_disk, new_member_id};
 pub use record::{
-    Billing, EncryptionRecord, GlobalIndexRecord, PartitionRecord, Place, RecoveryRecord, Replica, Role, StreamRecord,
-    TableRecord, TableStatus,
+    Billing, EncryptionRecord, GlobalIndexRecord, PartitionRecord, PendingChanges, Place, RecoveryRecord, Replica,
+    Role, StreamRecord, TableRecord, TableStatus,
 };
 
 use breakwater_meta::{Entry, Mirror, prefix_end};

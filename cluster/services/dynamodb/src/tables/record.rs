@@ -101,6 +101,29 @@ pub struct TableRecord {
     pub limits: ThroughputLimits,
     /// The table got its data key after its creation, and still has values that aren't encrypted with it.
     pub is_encrypting: bool,
+    /// From the format `INTEGRITY`.
+    #[serde(with = "extensible")]
+    pub pending: PendingChanges,
+}
+
+/// The settings whose last change hasn't been confirmed by every partition. It may get fields at its end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingChanges {
+    pub stream: bool,
+    pub time_to_live: bool,
+    /// An index was added or deleted.
+    pub indexes: bool,
+}
+
+impl PendingChanges {
+    pub fn is_empty(self) -> bool {
+        self == PendingChanges::default()
+    }
+
+    /// As at AWS, a change of the time to live has only a status of its own.
+    pub fn is_updating(self) -> bool {
+        self.stream || self.indexes
+    }
 }
 
 /// The point-in-time recovery of a table. It may get fields at its end.
@@ -309,6 +332,14 @@ impl TableRecord {
     /// The stream that is open.
     pub fn stream(&self) -> Option<&StreamRecord> {
         self.streams.last().filter(|stream| stream.closed_unix_ms.is_none())
+    }
+
+    /// Notes which settings differ from those of the previous record.
+    pub fn mark_pending(&mut self, previous: &TableRecord) {
+        let (old, new) = (previous.feed_config(), self.feed_config());
+        self.pending.stream |= old.stream != new.stream;
+        self.pending.time_to_live |= old.expiry != new.expiry;
+        self.pending.indexes |= old.indexes != new.indexes;
     }
 
     /// A number for something that partitions feed, which is then to be configured.

@@ -96,6 +96,7 @@ pub async fn open(ctx: &Context, deadline: Instant) -> Result<Arc<TableRecord>, 
             recovery: None,
             limits: Default::default(),
             is_encrypting: false,
+            pending: Default::default(),
         };
         let txn = Txn {
             compares: vec![Compare::Absent(stored.clone()), places.compare()],

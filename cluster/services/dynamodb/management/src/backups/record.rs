@@ -84,7 +84,7 @@ impl Backup {
             id: format!("{now:014}-{:08x}", rand::random::<u32>()),
             name,
             // All files of the backup are encrypted, even if some of the table's values aren't yet.
-            table: TableRecord { is_encrypting: false, ..table.clone() }.to_stored()?,
+            table: TableRecord { is_encrypting: false, pending: Default::default(), ..table.clone() }.to_stored()?,
             created_unix_ms: now,
             state: State::Creating,
             files: 0,
@@ -207,6 +207,7 @@ pub fn restored_table(source: &TableRecord, name: &str, now_unix_ms: i64) -> Tab
         last_number: 0,
         encryption: None,
         is_encrypting: false,
+        pending: Default::default(),
         splits: Vec::new(),
         retired: Vec::new(),
         moves: Vec::new(),

@@ -245,6 +245,7 @@ pub async fn create_with(
             recovery: None,
             limits: limits.clone(),
             is_encrypting: false,
+            pending: Default::default(),
         };
         if let Some(view) = view {
             stream_specification::open(&mut table, view, call.clock.unix_ms());

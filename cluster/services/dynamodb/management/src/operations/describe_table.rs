@@ -53,17 +53,15 @@ impl Operation for DescribeTable {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = own_table(&call.scope, request.table_name.as_deref())?;
         let known = |table: Option<Arc<TableRecord>>| table.ok_or_else(|| no_such_table(name));
-        let mut table = match ctx.known_table(&call.scope, name) {
-            Some(table) => table,
-            None => known(ctx.table(&call.scope, name).await.map_err(from_meta)?)?,
-        };
+        let mut table = known(ctx.table_to_describe(&call.scope, name).await.map_err(from_meta)?)?;
         let is_settled = |table: &TableRecord| {
             let mut all = table.global_indexes.iter().map(|index| index.status).chain([table.status]);
             all.all(|status| status == TableStatus::Active)
         };
         if !is_settled(&table) {
             let settled = || match ctx.known_table(&call.scope, name) {
-                Some(table) if !is_settled(&table) => None,
+                Some(mirrored) if mirrored.id == table.id && mirrored.feeds < table.feeds => None,
+                Some(mirrored) if !is_settled(&mirrored) || !mirrored.pending.is_empty() => None,
                 other => Some(other),
             };
             if let Some(settled) = ctx.tables.until(call.deadline.min(Instant::now() + SETTLED), settled).await {

@@ -43,10 +43,13 @@ impl Operation for DescribeTimeToLive {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = own_table(&call.scope, request.table_name.as_deref())?;
-        let table = ctx.table(&call.scope, name).await.map_err(from_meta)?.ok_or_else(|| no_such_table(name))?;
-        let description = match &table.time_to_live {
-            None => json!({"TimeToLiveStatus": "DISABLED"}),
-            Some(config) => json!({"TimeToLiveStatus": "ENABLED", "AttributeName": config.attribute}),
+        let table = ctx.table_to_describe(&call.scope, name).await.map_err(from_meta)?;
+        let table = table.ok_or_else(|| no_such_table(name))?;
+        let description = match (&table.time_to_live, table.pending.time_to_live) {
+            (None, true) => json!({"TimeToLiveStatus": "DISABLING"}),
+            (None, false) => json!({"TimeToLiveStatus": "DISABLED"}),
+            (Some(config), true) => json!({"TimeToLiveStatus": "ENABLING", "AttributeName": config.attribute}),
+            (Some(config), false) => json!({"TimeToLiveStatus": "ENABLED", "AttributeName": config.attribute}),
         };
         Ok(json!({"TimeToLiveDescription": description}))
     }

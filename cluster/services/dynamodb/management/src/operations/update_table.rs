@@ -26,6 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub struct UpdateTable;
 
 #[derive(Deserialize)]
@@ -268,6 +270,9 @@ pub async fn change_named(
         if ctx.settings.formats.active() >= breakwater_types::formats::SPLITS {
             crate::splitting::mark_raised_throughput(&table, &mut changed, &ctx.settings.scaling);
         }
+        if ctx.settings.formats.active() >= breakwater_types::formats::INTEGRITY {
+            changed.mark_pending(&table);
+        }
         let answer = answer(&changed);
         let mut success = outbox::ops(call, &answer)?;
         let key = tables::key(&call.scope, name);
@@ -282,8 +287,11 @@ pub async fn change_named(
         if outcome.succeeded {
             outbox::committed(call);
             ctx.tables.wait_for(outcome.revision, Instant::now() + Duration::from_secs(1)).await;
-            if changed.feeds > table.feeds {
-                ctx.router.await_config(&changed, Instant::now() + Duration::from_secs(1)).await;
+            // The change is usually in effect when the call returns, also for clients that don't wait for ACTIVE.
+            if changed.feeds > table.feeds
+                && let Err(error) = ctx.router.await_config(&changed, Instant::now() + CONFIRMATION_TIMEOUT).await
+            {
+                tracing::debug!(table = name, %error, "not all partitions have confirmed the table's change yet");
             }
             return Ok(answer);
         }

@@ -96,7 +96,8 @@ impl Archiver<'_> {
             (if is_needed { &mut progress.remaining } else { &mut progress.closed }).insert(retired.partition.group);
         }
         if !has_base {
-            self.ctx.router.await_config(&self.table, Instant::now() + PAGE_TIMEOUT).await;
+            let confirmed = self.ctx.router.await_config(&self.table, Instant::now() + PAGE_TIMEOUT).await;
+            confirmed.map_err(|error| format!("not all partitions retain their changes yet: {error}"))?;
         }
         while !progress.remaining.is_empty() {
             self.sweep(&mut progress).await?;

@@ -310,6 +310,13 @@ impl Region {
         lost
     }
 
+    /// Stops the replicas of all data nodes but one, so that no partition has a majority.
+    pub async fn lose_majority(&self) {
+        for groups in &self.groups[2..] {
+            groups.shutdown().await;
+        }
+    }
+
     pub async fn stop(self) {
         for groups in &self.groups {
             groups.shutdown().await;

@@ -216,3 +216,43 @@ async fn items_expire_and_those_that_were_changed_stay() {
     region.done("UpdateTimeToLive", specification(false)).await;
     region.stop().await;
 }
+
+/// Enables a stream and the time to live, and returns the status of the table, the stream and the time to live.
+async fn enable_both(region: &Region, name: &str) -> [Value; 3] {
+    let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+    let updated = region.done("UpdateTable", json!({"TableName": name, "StreamSpecification": stream})).await;
+    assert_eq!(updated["TableDescription"]["TableStatus"], "UPDATING");
+    let expiry = json!({"Enabled": true, "AttributeName": "expires"});
+    region.done("UpdateTimeToLive", json!({"TableName": name, "TimeToLiveSpecification": expiry})).await;
+    statuses(region, name).await
+}
+
+async fn statuses(region: &Region, name: &str) -> [Value; 3] {
+    let table = region.done("DescribeTable", json!({"TableName": name})).await;
+    let stream = region.done("DescribeStream", json!({"StreamArn": table["Table"]["LatestStreamArn"]})).await;
+    let expiry = region.done("DescribeTimeToLive", json!({"TableName": name})).await;
+    [
+        table["Table"]["TableStatus"].clone(),
+        stream["StreamDescription"]["StreamStatus"].clone(),
+        expiry["TimeToLiveDescription"]["TimeToLiveStatus"].clone(),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_is_pending_until_every_partition_has_confirmed_it() {
+    let region = Region::start(2).await.unwrap();
+    for name in ["confirmed", "unconfirmed"] {
+        region.create(table(name, None)).await;
+    }
+    enable_both(&region, "confirmed").await;
+    let context = &region.context;
+    let is_confirmed = || context.known_table(&context.settings.scope, "confirmed").filter(|t| t.pending.is_empty());
+    assert!(context.tables.until(Instant::now() + Duration::from_secs(60), is_confirmed).await.is_some());
+    assert_eq!(statuses(&region, "confirmed").await, ["ACTIVE", "ENABLED", "ENABLED"]);
+
+    region.lose_majority().await;
+    assert_eq!(enable_both(&region, "unconfirmed").await, ["UPDATING", "ENABLING", "ENABLING"]);
+    let earlier = region.done("DescribeTable", json!({"TableName": "confirmed"})).await;
+    assert_eq!(earlier["Table"]["TableStatus"], "ACTIVE");
+    region.stop().await;
+}
