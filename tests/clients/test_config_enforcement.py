@@ -576,3 +576,13 @@ def test_copies_and_changes_of_a_database(own):
             DBInstanceIdentifier="new", DBSnapshotIdentifier="sealed"
         )
         rds.delete_db_instance(**source, SkipFinalSnapshot=True)
+
+
+def test_tagging_a_bucket_by_its_arn_is_checked(own):
+    control, bucket = own.client("s3control"), name("b")
+    own.client("s3").create_bucket(Bucket=bucket, CreateBucketConfiguration={"Tags": [{"Key": "team", "Value": "a"}]})
+    target = {"AccountId": own.id, "ResourceArn": f"arn:aws:s3:::{bucket}"}
+    with enforced(own, "REQUIRED_TAGS", {"tag1Key": "team", "tag1Value": "a,b"}) as refused:
+        control.tag_resource(**target, Tags=[{"Key": "team", "Value": "b"}])
+        refused(control.tag_resource, **target, Tags=[{"Key": "team", "Value": "c"}])
+        refused(control.untag_resource, **target, TagKeys=["team"])

@@ -214,3 +214,25 @@ def test_routes_are_never_served_on_a_subdomain(s3, bucket):
             assert code_of(send(s3, "GET", path, subdomain)) == (404, "NoSuchBucket")
     for subdomain in "", "s3":
         assert send(s3, "GET", f"/{bucket}/open/a", subdomain).headers["Content-Security-Policy"] == "sandbox"
+
+
+def test_s3_control_changes_a_buckets_tags_even_with_abac(own_account, account):
+    s3, control = own_account.client("s3"), own_account.client("s3control")
+    with temporary_bucket(s3) as bucket:
+        target = {"AccountId": own_account.id, "ResourceArn": f"arn:aws:s3:::{bucket}"}
+        assert control.list_tags_for_resource(**target)["Tags"] == []
+        s3.put_bucket_abac(Bucket=bucket, AbacStatus={"Status": "Enabled"})
+        control.tag_resource(**target, Tags=[{"Key": key, "Value": "1"} for key in ("a", "b c", "d")])
+        control.tag_resource(**target, Tags=[{"Key": "a", "Value": "2"}])
+        control.untag_resource(**target, TagKeys=["b c", "d", "absent"])
+        tags = [{"Key": "a", "Value": "2"}]
+        assert control.list_tags_for_resource(**target)["Tags"] == s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == tags
+        for members, code in [
+            ({"Tags": [{"Key": "aws:a", "Value": ""}]}, "InvalidTag"),
+            ({"Tags": [{"Key": str(number), "Value": ""} for number in range(50)]}, "BadRequest"),
+            ({"AccountId": account}, "AccessDenied"),
+            ({"ResourceArn": f"arn:aws:s3:::{bucket}-absent"}, "NoSuchBucket"),
+            ({"ResourceArn": own_account.arn("s3", "accesspoint/a")}, "NotImplemented"),
+        ]:
+            assert outcome(control.tag_resource, **target | {"Tags": tags} | members) == code
+    assert outcome(control.list_access_points, AccountId=own_account.id) == "NotImplemented"

@@ -1,5 +1,6 @@
 """A temporary account in the shared region, and its users. Deleting the account deletes every fixture."""
 
+import re
 import subprocess
 from dataclasses import dataclass
 from typing import Any
@@ -45,6 +46,11 @@ class _PresignedAuth(S3SigV4QueryAuth):
 AUTH_TYPE_MAPS["presigned-with-body"] = _PresignedAuth
 
 
+def _remove_account_from_host(request: Any, **_: Any) -> None:
+    """Not every system resolves the host names of S3 Control."""
+    request.url = re.sub(r"//(\d{12}\.)+", "//", request.url, count=1)
+
+
 class User:
     def __init__(self, user_name: str, key_id: str, secret: str, endpoint: str, ca_bundle: str) -> None:
         self.name, self._endpoint, self._ca_bundle = user_name, endpoint, ca_bundle
@@ -54,10 +60,12 @@ class User:
     def _new_client(self, service: str, transport: Transport = PLAIN) -> Any:
         url = urlsplit(self._endpoint)
         port = (url.port or 0) + (DYNAMODB - FRONT if transport.to_data_nodes else 0)
-        return self._session.client(
+        client = self._session.client(
             service, endpoint_url=f"{'https' if transport.is_https else 'http'}://{url.hostname}:{port}",
             verify=self._ca_bundle,
             config=ONCE.merge(Config(signature_version="presigned-with-body")) if transport.is_presigned else ONCE)
+        client.meta.events.register("before-sign.s3-control", _remove_account_from_host)
+        return client
 
     def client(self, service: str, transport: Transport = PLAIN) -> Any:
         if (service, transport) not in self._clients:

@@ -82,6 +82,7 @@ OPERATIONS = [
     Operations("fis", "CreateExperimentTemplate", CREATES),
     Operations("inspector2", "CreateFilter", CREATES),
     Operations("s3", "CreateBucket", CREATES),
+    Operations("s3", "ListTagsForResource TagResource UntagResource", "They take only buckets.", resource_type="object"),
     Operations("ssm", "CreateAssociation", CREATES, resource_type="association"),
 ]
 

@@ -141,7 +141,11 @@ impl Front {
         let addressed =
             if is_s3 { objects::normalized(came.parts).map_err(refused)? } else { Cow::Borrowed(came.parts) };
         let request = Request { parts: &addressed, body: came.body };
-        let operation = protocol.operation(model, &request).map_err(|e| refused(aws_error(e)))?;
+        let operation = protocol.operation(model, &request).map_err(|e| {
+            // The model of S3 Control has only the operations that exist here.
+            let missing = || AwsError::new(absent::CODE, 501, absent::not_available("This operation of S3 Control"));
+            refused(if is_s3 && objects::is_control(came.parts) { missing() } else { aws_error(e) })
+        })?;
         let Some(index) = mount.find(operation.name()) else {
             let missing = absent::operation(operation.name());
             // S3's clients would report the usual error code as a malformed request.

@@ -1,7 +1,9 @@
 //! An account's Block Public Access settings, which are operations of the S3 Control API. A bucket is subject to a
 //! setting if it or its account has it.
 
+use crate::buckets::tags::{ListTagsForResource, TagResource, UntagResource};
 use crate::errors::{denied, invalid_request};
+use crate::on_bucket::bucket_entry;
 use crate::prelude::*;
 use crate::settings::PUBLIC_ACCESS;
 use breakwater_aws::{Protocol, Service, entry};
@@ -19,7 +21,14 @@ const CONTROL_SERVICE: Service<Context> = Service {
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("s3control"),
-    operations: &[entry::<DeletePublicAccessBlock>(), entry::<GetPublicAccessBlock>(), entry::<PutPublicAccessBlock>()],
+    operations: &[
+        entry::<DeletePublicAccessBlock>(),
+        entry::<GetPublicAccessBlock>(),
+        bucket_entry::<ListTagsForResource>(),
+        entry::<PutPublicAccessBlock>(),
+        bucket_entry::<TagResource>(),
+        bucket_entry::<UntagResource>(),
+    ],
     missing: &[],
 };
 

@@ -15,11 +15,13 @@ const REDIRECT_BYTES_MAX: usize = 2_048;
 /// The classes whose objects can be read without a restore. All are stored in the same way.
 pub const CLASSES: &[&str] =
     &["STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"];
+/// AWS's classes whose objects must be restored before they are read.
+pub const ARCHIVE_CLASSES: &[&str] = &["GLACIER", "DEEP_ARCHIVE"];
 const METADATA_BYTES_MAX: usize = 2_048;
 pub const OBJECT_TAGS_MAX: usize = 10;
 pub const BUCKET_TAGS_MAX: usize = 50;
 
-fn check_tags(tags: &Tags, count_max: usize) -> Result<(), AwsError> {
+pub fn check_tags(tags: &Tags, count_max: usize) -> Result<(), AwsError> {
     for (key, value) in tags {
         let invalid = |message: &'static str| AwsError::client("InvalidTag", message).with_extra("TagKey", json!(key));
         if key.is_empty() || key.chars().count() > 128 {
@@ -153,6 +155,9 @@ impl ObjectHeaders {
         let storage_class = match self.storage_class.as_deref() {
             None | Some("STANDARD") => String::new(),
             Some(class) if CLASSES.contains(&class) => class.to_owned(),
+            Some(class) if ARCHIVE_CLASSES.contains(&class) => {
+                return Err(errors::not_implemented(&format!("The storage class {class}")));
+            }
             Some(class) => {
                 let error = AwsError::client("InvalidStorageClass", "The storage class you specified is not valid");
                 return Err(error.with_extra("StorageClassRequested", json!(class)));
@@ -182,6 +187,11 @@ pub fn add_checksum(response: &mut Value, checksum: Option<&Checksum>) {
 
 pub fn quoted(etag: &str) -> String {
     format!("\"{etag}\"")
+}
+
+/// S3 reports the times of objects and uploads in whole seconds, so that lists agree with `Last-Modified` headers.
+pub fn whole_seconds(unix_ms: i64) -> Value {
+    json!(unix_ms.div_euclid(1_000))
 }
 
 /// Returns None for dates after the year 9999.
@@ -217,7 +227,7 @@ impl Object {
             "ContentLength": self.bytes,
             "ContentType": "binary/octet-stream",
             "ETag": quoted(&self.etag),
-            "LastModified": self.written_unix_ms.div_euclid(1_000),
+            "LastModified": whole_seconds(self.written_unix_ms),
             "Metadata": self.attributes.metadata,
         });
         add_encryption(&mut response, self.encryption.as_ref());
@@ -257,7 +267,8 @@ mod tests {
             of(json!({"Tagging": "a=1&b%20c=d+e", "StorageClass": "STANDARD_IA", "Metadata": {"Who": "x"}})).unwrap();
         assert_eq!(attributes.tags, BTreeMap::from([("a".into(), "1".into()), ("b c".into(), "d e".into())]));
         assert_eq!((&*attributes.storage_class, &*attributes.metadata["who"]), ("STANDARD_IA", "x"));
-        assert_eq!(of(json!({"StorageClass": "GLACIER"})).unwrap_err(), "InvalidStorageClass");
+        assert_eq!(of(json!({"StorageClass": "GLACIER"})).unwrap_err(), "NotImplemented");
+        assert_eq!(of(json!({"StorageClass": "FROZEN"})).unwrap_err(), "InvalidStorageClass");
         assert_eq!(of(json!({"Tagging": "aws:a=1"})).unwrap_err(), "InvalidTag");
         assert_eq!(of(json!({"Metadata": {"a": "x".repeat(2_048)}})).unwrap_err(), "MetadataTooLarge");
         assert_eq!(of(json!({"Tagging": "a=1&a=2"})).unwrap_err(), "InvalidArgument");

@@ -111,6 +111,14 @@ pub fn precondition(condition: &'static str) -> AwsError {
         .with_extra("Condition", json!(condition))
 }
 
+/// The key was written or deleted during a multipart upload. The client has to start a new upload.
+pub fn conditional_conflict(condition: &'static str, key: &str) -> AwsError {
+    let message = "The conditional request cannot succeed due to a conflicting operation against this resource.";
+    AwsError::new("ConditionalRequestConflict", 409, message)
+        .with_extra("Condition", json!(condition))
+        .with_extra("Key", json!(key))
+}
+
 /// The resource was modified concurrently in every attempt. Clients retry this error.
 pub fn conflict() -> AwsError {
     AwsError::new("SlowDown", 503, "Please reduce your request rate.")

@@ -1,6 +1,6 @@
 //! Lifecycle rules: when versions expire or change their storage class, and when uploads are aborted.
 
-use crate::attributes::{CLASSES, http_date};
+use crate::attributes::{ARCHIVE_CLASSES, CLASSES, http_date};
 use crate::errors::{invalid_argument, invalid_request, malformed_xml, not_implemented};
 use crate::prelude::*;
 use std::collections::BTreeSet;
@@ -125,7 +125,7 @@ fn when(value: &Value, is_transition: bool, what: &str) -> Result<Option<Schedul
 
 fn class(value: &Value) -> Result<String, AwsError> {
     match value["StorageClass"].as_str() {
-        Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) => Err(not_implemented(&format!("The storage class {class}"))),
+        Some(class) if ARCHIVE_CLASSES.contains(&class) => Err(not_implemented(&format!("The storage class {class}"))),
         Some(class) if CLASSES.contains(&class) => Ok(class.to_owned()),
         _ => Err(malformed_xml()),
     }

@@ -2,6 +2,7 @@
 //! authorization, because their owner, policy, ACL and tags decide the result.
 
 use crate::acl::{self, AclAccess, Acls, Writer};
+use crate::buckets::tags::BucketArn;
 use crate::errors::{invalid_request, invalid_value, no_bucket};
 use crate::prelude::*;
 use crate::record::NULL;
@@ -55,6 +56,11 @@ pub trait OnBucket: 'static {
     /// The objects that the request's body names. Each is authorized separately.
     fn objects(_request: &Self::Request) -> Vec<ObjectName<'_>> {
         Vec::new()
+    }
+
+    /// Replaces `Bucket` and `ExpectedBucketOwner` in the operations of S3 Control.
+    fn bucket_arn(_request: &Self::Request) -> Option<&BucketArn> {
+        None
     }
 
     fn copy_source(_request: &Self::Request) -> Option<&CopySource> {
@@ -332,6 +338,10 @@ impl<T: OnBucket> Operation for Adapter<T> {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, input: &mut Self::Request) -> Result<(), AwsError> {
+        if let Some(arn) = T::bucket_arn(&input.request) {
+            input.bucket = arn.name()?.to_owned();
+            input.expected_bucket_owner = Some(arn.account_id.clone());
+        }
         let object = T::LOADS_OBJECT.then(|| (&*input.key, input.version.as_deref()));
         let mut target = Target::load(ctx, call, &input.bucket, input.expected_bucket_owner.as_deref(), object).await?;
         let upload = T::upload_id(&input.request).map(|id| (&*input.key, id));

@@ -291,6 +291,9 @@ pub struct Upload {
     pub lock: Lock,
     /// The ARN of the principal that created the upload.
     pub initiator: Option<String>,
+    /// The `order` of the key's current version when the upload began, or empty if it had none. None before the format
+    /// `INTEGRITY`.
+    pub initial_version: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -214,7 +214,8 @@ setting!(PutBucketAbac, Access::Write, "PutBucketAbac", request = AbacRequest, |
 /// As at AWS, the permission `s3:PutBucketTagging` doesn't extend to tags that control access.
 fn check_tags_are_unlocked(bucket: &Bucket) -> Result<(), AwsError> {
     if bucket.settings.contains_key(ABAC) {
-        let message = "The bucket has attribute-based access control (ABAC) enabled. Disable it to change the tags.";
+        let message = "The bucket has attribute-based access control (ABAC) enabled. Use TagResource and UntagResource \
+                       to change its tags.";
         return Err(AwsError::client("BadRequest", message));
     }
     Ok(())

@@ -31,6 +31,8 @@ pub struct Condition {
     pub announced_version: Option<String>,
     /// The caller, if an ACL's grant may have authorized it.
     pub acl_writer: Option<Writer>,
+    /// See [`crate::record::Upload::initial_version`]. A conditional write fails if the key has changed since.
+    pub initial_version: Option<String>,
 }
 
 impl Condition {
@@ -52,6 +54,8 @@ impl Condition {
         if self.acl_writer.as_ref().is_some_and(|writer| !writer.may_replace(current)) {
             return Err(conflict());
         }
+        let version = current.map_or("", |object| &object.order);
+        let has_changed = self.initial_version.as_ref().is_some_and(|initial| initial != version);
         let current = current.filter(|object| !object.is_marker);
         if self.is_new && current.is_some() {
             return Err(precondition("If-None-Match"));
@@ -59,6 +63,8 @@ impl Condition {
         match (&self.matches, current) {
             (Some(_), None) => Err(no_key(key)),
             (Some(etag), Some(current)) if *etag != current.etag && etag != "*" => Err(precondition("If-Match")),
+            (Some(_), Some(_)) if has_changed => Err(errors::conditional_conflict("If-Match", key)),
+            (None, _) if has_changed && self.is_new => Err(errors::conditional_conflict("If-None-Match", key)),
             _ => Ok(()),
         }
     }

@@ -38,7 +38,7 @@ def create(account: Account) -> Fixtures:
             Resource("object", f"{arn}/{KEY}", {"Key": KEY}, {"CopyObject": copy, "UploadPartCopy": copy},
                      tag_keys=("s3:ExistingObjectTag/${TagKey}",)),
         ],
-        values={"Bucket": bucket, "CopySource": source, "UploadId": upload, "VersionId": version},
+        values={"AccountId": account.id, "Bucket": bucket, "CopySource": source, "UploadId": upload, "VersionId": version},
         overrides={
             "HeadObject": {"Key": KEY},
             "PutBucketAbac": {"AbacStatus": {"Status": "Enabled"}},

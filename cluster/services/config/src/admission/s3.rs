@@ -21,6 +21,8 @@ pub const OPERATIONS: &[(&str, Propose)] = &[
     ("PutBucketVersioning", |request| Box::pin(change(request))),
     ("PutObjectLockConfiguration", |request| Box::pin(change(request))),
     ("PutPublicAccessBlock", |request| Box::pin(change(request))),
+    ("TagResource", |request| Box::pin(retag_by_arn(request))),
+    ("UntagResource", |request| Box::pin(retag_by_arn(request))),
 ];
 
 /// The operations with which the recorder reads a bucket's settings.
@@ -39,10 +41,15 @@ const SETTINGS: Deferred = Deferred { rules: &["S3_"], names: &["supplementaryCo
 /// Terraform and CloudFormation tag a bucket after they have created it.
 const TAGS: Deferred = Deferred { rules: &["REQUIRED_TAGS"], names: &["tags"] };
 
+/// The operations of S3 Control name a bucket by its ARN.
+pub fn bucket_name<'r>(request: &'r Request<'_>) -> &'r str {
+    request.tagged_arn().strip_prefix("arn:aws:s3:::").unwrap_or_else(|| request.text("Bucket"))
+}
+
 async fn describe(request: &Request<'_>) -> Result<Resource, Undetermined> {
-    let input = json!({"Bucket": request.text("Bucket")});
+    let input = json!({"Bucket": bucket_name(request)});
     let tags = request.find("GetBucketTagging", input.clone()).await?.unwrap_or_default();
-    let mut bucket = new_resources::bucket(request.text("Bucket")).with_tags(&tags["TagSet"]);
+    let mut bucket = new_resources::bucket(bucket_name(request)).with_tags(&tags["TagSet"]);
     bucket.settings.clear();
     for operation in READS {
         bucket.settings.extend(request.find(operation, input.clone()).await?.map(|response| (operation, response)));
@@ -113,4 +120,9 @@ async fn change(request: &Request<'_>) -> Proposal {
 async fn retag(request: &Request<'_>) -> Proposal {
     let tags = tags_in(&request.input["Tagging"]["TagSet"]);
     Ok(vec![Transition::change(describe(request).await?, |bucket| bucket.tags = tags).deferring(&[SETTINGS])])
+}
+
+async fn retag_by_arn(request: &Request<'_>) -> Proposal {
+    let transition = Transition::change(describe(request).await?, |bucket| request.retag(&mut bucket.tags));
+    Ok(vec![transition.deferring(&[SETTINGS])])
 }

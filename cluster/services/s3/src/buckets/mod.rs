@@ -1,6 +1,7 @@
 //! Lists and deletes buckets. Their names are unique in the region, across accounts.
 
 pub mod create;
+pub mod tags;
 
 use crate::acl::canonical_id;
 use crate::conditions::{REQUEST_KEYS, set_request_keys};

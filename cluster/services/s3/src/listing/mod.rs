@@ -6,7 +6,7 @@ pub mod versions;
 
 pub use cursor::Cursor;
 
-use crate::attributes::quoted;
+use crate::attributes::{quoted, whole_seconds};
 use crate::conditions::set_keys;
 use crate::errors::invalid_value;
 use crate::prelude::*;
@@ -129,7 +129,7 @@ impl Listing {
 fn describe_object(filter: &Filter, key: &str, object: &Object) -> Value {
     let mut description = json!({
         "Key": filter.encoded(key),
-        "LastModified": seconds(object.written_unix_ms),
+        "LastModified": whole_seconds(object.written_unix_ms),
         "ETag": quoted(&object.etag),
         "Size": object.bytes,
         "StorageClass": object.attributes.class(),

@@ -258,7 +258,11 @@ async fn complete(
     if !ctx.is_upgraded() {
         object.part_checksums = None;
     }
-    let condition = Condition { acl_writer: input.acl_writer(&input.key), ..Condition::of(&request.conditions)? };
+    let condition = Condition {
+        acl_writer: input.acl_writer(&input.key),
+        initial_version: upload.record.initial_version.clone(),
+        ..Condition::of(&request.conditions)?
+    };
     let checksum = object.checksum.clone();
     if let Some(key) = &key {
         key.seal_checksum(&mut object.checksum)?;

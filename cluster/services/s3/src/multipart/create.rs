@@ -11,6 +11,7 @@ use crate::object_lock::LockHeaders;
 use crate::prelude::*;
 use crate::record::Upload;
 use crate::requests::NewObject;
+use breakwater_types::formats;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -79,6 +80,12 @@ impl OnBucket for CreateMultipartUpload {
         }
         let Object { attributes, acl, lock, .. } = request.new.object(call, &bucket)?;
         let encryption = &request.new.encryption;
+        let initial_version = match ctx.formats.active() >= formats::INTEGRITY {
+            true => {
+                Some(ctx.current(call, &bucket, &input.key).await?.map_or(String::new(), |found| found.record.order))
+            }
+            false => None,
+        };
         let upload = Upload {
             id: upload_id(now_unix_ms),
             initiated_unix_ms: now_unix_ms,
@@ -90,6 +97,7 @@ impl OnBucket for CreateMultipartUpload {
             acl,
             lock,
             initiator: ctx.is_upgraded().then(|| call.principal.arn.clone()),
+            initial_version,
         };
         let record = put(bucket.upload(&input.key, &upload.id), &upload)?;
         for attempt in 0..ATTEMPTS_MAX {

@@ -2,7 +2,7 @@
 
 use super::{PartPage, find, read_parts};
 use crate::acl::canonical_id;
-use crate::attributes::quoted;
+use crate::attributes::{quoted, whole_seconds};
 use crate::encryption::CustomerKeyMembers;
 use crate::lifecycle::add_abort_date;
 use crate::listing::{Cursor, Filter, page_limit};
@@ -62,7 +62,7 @@ impl OnBucket for ListParts {
         let upload = find(ctx, call, &bucket, &input.key, upload_id).await?.record;
         let (all, _) = read_parts(ctx, call, &bucket, &upload, customer_key.key(call)?, false).await?;
         let parts = all.iter().map(|part| {
-            let (etag, written) = (quoted(&part.etag), seconds(part.written_unix_ms));
+            let (etag, written) = (quoted(&part.etag), whole_seconds(part.written_unix_ms));
             let mut description =
                 json!({"PartNumber": part.number, "ETag": etag, "Size": part.piece.bytes, "LastModified": written});
             if let Some(Checksum { member, value, .. }) = part.checksum.as_ref().filter(|c| c.member == upload.checksum)
@@ -135,7 +135,8 @@ impl OnBucket for ListMultipartUploads {
                 continue;
             }
             let mut description = describe_upload(&bucket, &upload);
-            (description["Key"], description["Initiated"]) = (filter.encoded(&key), seconds(upload.initiated_unix_ms));
+            (description["Key"], description["Initiated"]) =
+                (filter.encoded(&key), whole_seconds(upload.initiated_unix_ms));
             uploads.push(description);
             last = (key, upload.id);
         }

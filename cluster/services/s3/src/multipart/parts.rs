@@ -1,7 +1,7 @@
 //! UploadPart and UploadPartCopy.
 
 use super::{ATTEMPTS_MAX, DEFAULT_CHECKSUM, find, part_number};
-use crate::attributes::quoted;
+use crate::attributes::{quoted, whole_seconds};
 use crate::checksums::{Digests, Expected, algorithm_of};
 use crate::conditions::OBJECT_CREATION;
 use crate::contents::{Readable, copy_range};
@@ -212,7 +212,7 @@ impl OnBucket for UploadPartCopy {
         let (part, digests) = target.store(ctx, call, Expected::default(), body).await?;
         let Checksum { member, value, .. } = digests.checksum;
         response["CopyPartResult"] =
-            json!({"ETag": quoted(&part.etag), "LastModified": seconds(part.written_unix_ms), member: value});
+            json!({"ETag": quoted(&part.etag), "LastModified": whole_seconds(part.written_unix_ms), member: value});
         Ok(response)
     }
 }

@@ -1,7 +1,7 @@
 //! CopyObject.
 
 use crate::acl::AclHeaders;
-use crate::attributes::{REDIRECT, add_checksum, add_version, quoted, write_response};
+use crate::attributes::{REDIRECT, add_checksum, add_version, quoted, whole_seconds, write_response};
 use crate::checksums::{Expected, member_of};
 use crate::conditions::{OBJECT_CREATION, set_keys};
 use crate::contents::Readable;
@@ -162,7 +162,7 @@ impl OnBucket for CopyObject {
         let object = ctx
             .write_object(call, &bucket, (&input.key, &condition, EventType::Copy), object, staged, key.as_ref())
             .await?;
-        let mut result = json!({"ETag": quoted(&object.etag), "LastModified": seconds(object.written_unix_ms)});
+        let mut result = json!({"ETag": quoted(&object.etag), "LastModified": whole_seconds(object.written_unix_ms)});
         add_checksum(&mut result, object.checksum.as_ref());
         let mut response = output(&object);
         response["CopyObjectResult"] = result;
