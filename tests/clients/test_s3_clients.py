@@ -1,8 +1,11 @@
-"""S3 with clients other than boto3: pyarrow (AWS's SDK for C++) and rclone (the SDK for Go)."""
+"""S3 with clients other than boto3: pyarrow (AWS's SDK for C++), rclone and Terraform (the SDK for Go)."""
 
 import json
 import os
+import pathlib
 import random
+import re
+import shutil
 import subprocess
 from urllib.parse import urlsplit
 
@@ -11,6 +14,7 @@ import pyarrow.dataset as ds
 import pyarrow.fs
 import pytest
 from identities import ONCE, name
+from terraform_providers import VERSIONS, use_provider
 
 MIB = 1 << 20
 
@@ -119,3 +123,34 @@ def test_rclone_syncs_a_folder_both_ways(s3, bucket, rclone, tmp_path):
     assert contents(here) == contents(back) and not (here / "a b+c.txt").exists()
     rclone("check", here, remote)
     assert bucket in [one["Name"] for one in json.loads(rclone("lsjson", "region:"))]
+
+
+TERRAFORM_BUCKET = """
+variable "tags" { type = map(string) }
+data "aws_kms_alias" "s3" { name = "alias/aws/s3" }
+resource "aws_s3_bucket" "bucket" {
+  bucket = "%s"
+  tags   = var.tags
+}
+"""
+
+
+@pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+def test_terraforms_current_provider_manages_a_bucket_with_the_manuals_settings(session, s3, tmp_path):
+    manual = (pathlib.Path(__file__).parents[2] / "docs" / "clients.md").read_text()
+    provider = re.search(r"```hcl\n(.*?)```", manual, re.DOTALL)[1]
+    provider = provider.replace("http://127.0.0.1:4566", s3.meta.endpoint_url)
+    bucket = name("b")
+    (tmp_path / "main.tf").write_text(provider.replace("breakwater", session.profile_name) + TERRAFORM_BUCKET % bucket)
+    environment = os.environ | use_provider(tmp_path, VERSIONS[-1])
+
+    def terraform(*words):
+        result = subprocess.run(
+            ["terraform", *words, "-no-color"], cwd=tmp_path, env=environment, capture_output=True, text=True)
+        assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
+
+    terraform("init")
+    for tags in {"team": "a", "old": "1"}, {"team": "b", "new": "2"}:
+        terraform("apply", "-auto-approve", f"-var=tags={json.dumps(tags)}")
+        assert {tag["Key"]: tag["Value"] for tag in s3.get_bucket_tagging(Bucket=bucket)["TagSet"]} == tags
+    s3.delete_bucket(Bucket=bucket)

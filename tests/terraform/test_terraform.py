@@ -11,10 +11,9 @@ import uuid
 import boto3
 import pytest
 from botocore.exceptions import ClientError
+from terraform_providers import use_provider
 
 ACCOUNT = pathlib.Path(__file__).parent / "account"
-# A mirror of providers, as `terraform providers mirror` makes it; without one they come from the registry.
-MIRROR = pathlib.Path(os.environ.get("BREAKWATER_TERRAFORM_MIRROR", "/opt/tf-plugins"))
 NO_DIFFERENCE, DIFFERENCE = 0, 2
 
 pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
@@ -60,21 +59,10 @@ class Terraform:
         }
         for source in sources.glob("*.tf"):
             shutil.copy(source, directory)
-        configuration = directory / "terraformrc"
-        if MIRROR.is_dir():
-            configuration.write_text(f'provider_installation {{\n  filesystem_mirror {{\n    path = "{MIRROR}"\n  }}\n}}\n')
-        else:
-            configuration.write_text("")
         self.environment = {
             **os.environ,
-            "TF_CLI_CONFIG_FILE": str(configuration),
-            "TF_IN_AUTOMATION": "1",
-            "CHECKPOINT_DISABLE": "1",
+            **use_provider(directory, os.environ["BREAKWATER_TERRAFORM_PROVIDER"]),
             "AWS_PROFILE": session.profile_name,
-            # The provider's own attempts at what never works hide it for many minutes.
-            "AWS_MAX_ATTEMPTS": "3",
-            # Each command reads the provider's whole schema anew, most of it for the garbage collector.
-            "GOGC": "400",
         }
         begun = self.run("init", "-no-color", check=False)
         if begun.returncode:

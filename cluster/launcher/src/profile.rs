@@ -99,6 +99,12 @@ pub struct Endpoints {
     pub dynamodb: String,
 }
 
+/// Clients put the account's id before the host of S3 Control's endpoint, so that host must be a name. Many systems
+/// resolve every name below `localhost`.
+pub fn s3_control_endpoint(endpoint: &str) -> String {
+    endpoint.replacen("://127.0.0.1:", "://localhost:", 1)
+}
+
 /// With as many attempts, a region that is down is reported after 7 seconds at most, and a change of leaders is survived:
 /// botocore waits for up to 1, 2 and 4 seconds between them.
 const ATTEMPTS_MAX: u32 = 4;
@@ -117,7 +123,12 @@ fn configuration(name: &str, endpoints: &Endpoints, region: &str, ca_pem: &Path)
         "disable_host_prefix_injection = true".to_owned(),
         "output = json".to_owned(),
     ];
-    let services = vec!["dynamodb =".to_owned(), format!("  endpoint_url = {}", endpoints.dynamodb)];
+    let services = vec![
+        "dynamodb =".to_owned(),
+        format!("  endpoint_url = {}", endpoints.dynamodb),
+        "s3_control =".to_owned(),
+        format!("  endpoint_url = {}", s3_control_endpoint(&endpoints.all)),
+    ];
     [(format!("[profile {name}]"), profile), (format!("[services {name}]"), services)]
 }
 

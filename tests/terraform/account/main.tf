@@ -4,7 +4,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = ">= 5.100, < 7"
     }
   }
 }
@@ -15,6 +15,10 @@ provider "aws" {
   # The region answers for what the provider would otherwise ask of EC2's metadata service and of AWS's list of regions.
   skip_metadata_api_check = true
   skip_region_validation  = true
+
+  # Version 6 reads a bucket's tags at a host name that begins with the account's id, which needn't resolve.
+  http_proxy  = var.endpoint
+  https_proxy = ""
 
   endpoints {
     iam            = var.endpoint

@@ -4,7 +4,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = ">= 5.100, < 7"
     }
   }
 }
@@ -31,6 +31,10 @@ provider "aws" {
   skip_metadata_api_check = true
   skip_region_validation  = true
   s3_use_path_style       = true
+
+  # Version 6 reads a bucket's tags at a host name that begins with the account's id, which needn't resolve.
+  http_proxy  = var.endpoint
+  https_proxy = ""
 
   endpoints {
     iam = var.endpoint

@@ -4,7 +4,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = ">= 5.100, < 7"
     }
   }
 }
@@ -38,6 +38,10 @@ provider "aws" {
   default_tags {
     tags = { stack = var.name }
   }
+
+  # Version 6 reads a bucket's tags at a host name that begins with the account's id, which needn't resolve.
+  http_proxy  = var.endpoint
+  https_proxy = ""
 
   endpoints {
     configservice = var.endpoint

@@ -2,6 +2,7 @@
 
 use super::RegionArgs;
 use super::output::print;
+use crate::profile::s3_control_endpoint;
 use anyhow::Result;
 use clap::Args;
 
@@ -28,6 +29,8 @@ impl Env {
             ("AWS_ENDPOINT_URL", &https(region.endpoint())),
             // The variable above would also override the profile's endpoint for DynamoDB.
             ("AWS_ENDPOINT_URL_DYNAMODB", &https(region.dynamodb_endpoint())),
+            // The region's certificates don't have the host names of S3 Control, which begin with an account's id.
+            ("AWS_ENDPOINT_URL_S3_CONTROL", &s3_control_endpoint(&region.endpoint())),
             // For botocore and the Go SDK, and so for Terraform.
             ("AWS_CA_BUNDLE", &ca),
             ("NODE_EXTRA_CA_CERTS", &ca),

@@ -140,6 +140,7 @@ fn store_settings(region: &Region, changes: &[Change], report: &mut dyn FnMut(&s
 
 fn welcome(region: &Region, took: Duration) -> String {
     let name = &region.settings.name;
+    let endpoint = region.endpoint();
     let console = region.console();
     let note = match console.blocked {
         Some(port) if console.opens => format!("  (browsers block port {port})"),
@@ -150,15 +151,15 @@ fn welcome(region: &Region, took: Duration) -> String {
         if is_installed("aws") { "" } else { "  (`apt-get install awscli` or `pipx install awscli` installs it)" };
     format!(
         "\nThe region {} is ready ({:.1} s): {} hosts in three zones.\n\n  \
-         AWS endpoint   {}\n  DynamoDB       {}  (available even if all control nodes are down)\n  \
+         AWS endpoint   {endpoint}\n  DynamoDB       {}  (available even if all control nodes are down)\n  \
          AWS profile    {name}\n  \
+         Terraform      http_proxy = \"{endpoint}\"  (add it to the provider's block; version 6 needs it for buckets)\n  \
          Console        {}{note}\n\nTry:\n  AWS_PROFILE={name} aws dynamodb list-tables{aws}\n  \
          {}  (prints a link that signs in to the live map)\n  \
          {}\n  {}",
         region.settings.region,
         took.as_secs_f64(),
         region.hosts.len(),
-        region.endpoint(),
         region.dynamodb_endpoint(),
         console.url,
         region.hints.line("console"),
