@@ -344,6 +344,32 @@ def test_a_gap_in_the_archive_starts_a_backup_and_is_not_offered(session, rds, s
     assert server.execute("SELECT slot_name, wal_status FROM pg_replication_slots") == [("archive", "reserved")]
 
 
+def find_initdb(resource_id):
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            # The database's folder may be mounted under another name.
+            paths = (process / "cmdline").read_text() + (process / "mountinfo").read_text()
+            if (process / "comm").read_text() == "initdb\n" and resource_id in paths:
+                return int(process.name)
+    return None
+
+
+@pytest.mark.skipif(not LONG, reason="needs BREAKWATER_LONG=1")
+def test_initdb_may_take_more_than_a_minute_while_it_makes_progress(session, rds, undo):
+    instance = name("db")
+    created = rds.create_db_instance(
+        DBInstanceIdentifier=instance, Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20,
+        DBName="shop", MasterUsername="app", MasterUserPassword=PASSWORD)["DBInstance"]
+    undo.callback(delete, rds, instance)
+    initdb = wait_for("initdb runs", lambda: find_initdb(created["DbiResourceId"]))
+    for _ in range(4):
+        with paused(initdb):
+            time.sleep(18)
+            assert find_initdb(created["DbiResourceId"]) == initdb
+        time.sleep(0.02)
+    assert ask(session, rds, available(rds, instance), "SELECT 1") == [(1,)]
+
+
 def test_postgresql_that_is_installed_later_is_used_without_a_restart(undo):
     region = OwnRegion()
     undo.callback(region.remove)

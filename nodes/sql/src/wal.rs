@@ -32,7 +32,7 @@ impl Segment {
 
     /// The position just after the segment.
     pub fn end(self) -> u64 {
-        (self.number + 1) * SEGMENT_BYTES
+        (self.number + 1).saturating_mul(SEGMENT_BYTES)
     }
 }
 

@@ -26,9 +26,10 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Resumes a paused replay, as a promotion would. The third column is true once no more WAL can arrive.
+/// Resumes a paused replay, as a promotion would. The third column is true once no more WAL can arrive. A
+/// receiver that has reached the end of its timeline stays idle instead of exiting.
 const REPLAY_QUERY: &str = "SELECT pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn(),
-    current_setting('primary_conninfo') = '' AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver),
+    current_setting('primary_conninfo') = '' AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status <> 'waiting'),
     CASE WHEN pg_is_wal_replay_paused() THEN pg_wal_replay_resume()::text END
     WHERE pg_is_in_recovery()";
 
