@@ -58,6 +58,7 @@ mod worker;
 
 pub use context::Context;
 pub use signals::{InstanceRequests, Sender};
+pub use stack_policies::fuzz_stack_policy;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

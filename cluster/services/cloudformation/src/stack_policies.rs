@@ -197,6 +197,16 @@ impl ResourceOperation for GetStackPolicy {
     }
 }
 
+/// A target of `tests/fuzz`. No policy allows an action unless one of its statements does.
+pub fn fuzz_stack_policy(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let Ok(policy) = parse(&text) else { return };
+    let resource =
+        StackResource { logical: "Database".into(), kind: "AWS::RDS::DBInstance".into(), ..Default::default() };
+    let has_allow = policy.statement.all().iter().any(|statement| statement.effect == Effect::Allow);
+    assert!(denial(&text, "Update:Replace", &resource).is_some() || has_allow);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -277,6 +277,16 @@ impl Context {
     }
 }
 
+/// A target of `tests/fuzz`. No header selects bytes outside the object.
+pub fn fuzz_range(data: &[u8]) {
+    let header = String::from_utf8_lossy(data);
+    for length in [0, 1, 1_000, u64::MAX] {
+        let ranges = [range(&header, length).ok().flatten(), copy_range(&header, length).ok()];
+        assert!(ranges.into_iter().flatten().all(|range| range.start < range.end && range.end <= length));
+    }
+    assert!(crate::requests::decoded(&header).is_none_or(|decoded| decoded.len() <= header.len()));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

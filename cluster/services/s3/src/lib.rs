@@ -40,8 +40,10 @@ mod web;
 mod website;
 
 pub use account::control_service;
+pub use contents::fuzz_range;
 pub use context::Context;
 pub use delivery::{File, PlannedDelivery, Sender};
+pub use lifecycle::fuzz_lifecycle;
 pub use post::fuzz;
 pub use start::{start, web_handler};
 pub use versions::Plan;

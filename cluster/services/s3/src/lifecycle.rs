@@ -359,6 +359,20 @@ pub fn add_abort_date(response: &mut Value, bucket: &Bucket, key: &str, initiate
     }
 }
 
+/// A target of `tests/fuzz`. Every rule that is accepted can be read from its stored form, and evaluated.
+pub fn fuzz_lifecycle(data: &[u8]) {
+    let Ok(rules) = serde_json::from_slice::<Vec<Map<String, Value>>>(data) else { return };
+    let Ok(stored) = validate(&json!({"Rules": rules}), None) else { return };
+    let stored = stored["Rules"].as_array().into_iter().flatten();
+    let rules = Rules(stored.map(|rule| Rule::read(rule).expect("it was validated")).collect());
+    let now_unix_ms = 1_795_448_000_000;
+    let object = Object { bytes: 1 << 20, written_unix_ms: now_unix_ms / 2, ..Object::new(Default::default()) };
+    let version = NoncurrentVersion { object: &object, since_unix_ms: now_unix_ms / 2, newer: 3 };
+    let _ = (rules.current("a/b", &object, now_unix_ms), rules.noncurrent("a/b", &version, now_unix_ms));
+    let _ = (rules.expires_marker("a/b", &object, now_unix_ms), rules.aborts_upload("a/b", 0, now_unix_ms));
+    assert!(rules.expiration_header("a/b", &object).is_none_or(|header| http::HeaderValue::from_str(&header).is_ok()));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
