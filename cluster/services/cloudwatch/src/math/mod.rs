@@ -1,4 +1,5 @@
-//! Metric math: [`parse`] parses an expression, and a [`Scope`] computes expressions over series within a [`PointBudget`].
+//! Metric math: [`parse`] parses an expression, and a [`Scope`] computes expressions over series within a
+//! [`PointBudget`].
 
 mod budget;
 mod evaluate;

@@ -24,12 +24,12 @@ use crate::prelude::*;
 use breakwater_aws::entry;
 use breakwater_documents::Document;
 use breakwater_meta::Mirror;
-use breakwater_resources::{Evaluator, Platform};
+use breakwater_resources::{Evaluator, Limits, Platform};
 use breakwater_runbooks::Runbook;
 use record::{ACTIVE_PREFIX, EXECUTION};
 
 /// Parses a runbook, expands its references, or selects from a response.
-const RUNBOOK: Evaluator = Evaluator::new("ssm.runbook");
+const RUNBOOK: Evaluator = Evaluator::new("ssm.runbook").with_limits(Limits::steps(5_000_000));
 
 pub const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<describe::DescribeAutomationExecutions>(),
