@@ -1,9 +1,11 @@
 """Volumes as an instance uses them: formatted, mounted, grown, filled, moved, copied and encrypted."""
 
+import contextlib
 import errno
 import hashlib
 import os
 import pathlib
+import signal
 import uuid
 
 import pytest
@@ -256,6 +258,39 @@ def test_a_volume_whose_key_is_disabled_is_not_attached(lab, kms, instance):
     kms.enable_key(KeyId=key_id)
     volume.attach(instance, "/dev/sdm")
     assert instance.sudo("mount /dev/xvdm /mnt/locked; cat /mnt/locked/file") == "stored"
+
+
+def encryption_process(volume_id):
+    """The process that serves the plaintext of a volume, whose id is unique on the machine."""
+    found = []
+    for arguments in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if b"ServeEncrypted" in (text := arguments.read_bytes()) and volume_id.encode() in text:
+                found.append(int(arguments.parent.name))
+    [pid] = found
+    return pid
+
+
+@pytest.mark.no_retry
+def test_an_instance_that_loses_its_root_volumes_process_fails_its_check_and_restarts(lab, kms):
+    key_id = kms.create_key()["KeyMetadata"]["KeyId"]
+    lab.defer(kms.schedule_key_deletion, KeyId=key_id, PendingWindowInDays=7)
+    root = {"DeviceName": "/dev/xvda", "Ebs": {"Encrypted": True, "KmsKeyId": key_id}}
+    instance = lab.launch(ZONE, BlockDeviceMappings=[root])
+    instance.sudo("echo stored > /var/tmp/file; touch /run/first-boot; sync")
+
+    def status():
+        return lab.ec2.describe_instance_status(InstanceIds=[instance.id])["InstanceStatuses"][0]["InstanceStatus"]
+
+    assert status()["Status"] == "ok"
+    # Without the key it can't boot, so the check fails for as long as the test needs.
+    kms.disable_key(KeyId=key_id)
+    os.kill(encryption_process(instance.describe()["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]), signal.SIGKILL)
+    poll("the check to fail", lambda: status()["Status"] == "impaired")
+    kms.enable_key(KeyId=key_id)
+    poll("the check to pass", lambda: status()["Status"] == "ok")
+    assert instance.wait_for_ssh().run("test ! -e /run/first-boot && cat /var/tmp/file") == "stored"
+    instance.terminate()
 
 
 @pytest.mark.no_retry

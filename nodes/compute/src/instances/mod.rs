@@ -15,6 +15,7 @@ mod monitor;
 mod plan;
 mod processes;
 mod reconciler;
+mod volume_failures;
 
 pub use monitor::run_step;
 
@@ -153,6 +154,7 @@ fn file_names(directory: &Path) -> Result<Vec<String>> {
 pub async fn run(host: Arc<Host>) -> Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(metrics::run(host.clone()));
+    tasks.spawn(volume_failures::run(host.clone()));
     for reconciler in std::mem::take(&mut *host.instances.recovered.lock()) {
         tasks.spawn(reconciler.run());
     }
@@ -183,11 +185,12 @@ pub async fn answer(host: &Arc<Host>, query: InstanceQuery) -> Response {
     encoded.await.map(Into::into).map_err(Failure::retryable)
 }
 
-/// An instance that is between two boots is missing.
+/// An instance that is between two boots is missing, unless it has lost a volume.
 fn health(host: &Host) -> BTreeMap<String, bool> {
     let check = |handle: Arc<Handle>| {
         let observed = *handle.observed.borrow();
         match observed {
+            _ if handle.failed_boot.lock().is_some() => Some((handle.id.clone(), false)),
             Observed::Up(_) => Some((handle.id.clone(), !host.instances.cgroup(&handle.id).is_frozen())),
             Observed::Killed(_) => Some((handle.id.clone(), false)),
             _ => None,

@@ -11,6 +11,7 @@ use breakwater_compute_contract::instances::{Instance, InstanceEvent, InstanceRe
 use breakwater_compute_contract::volumes::{Volume, VolumeState};
 use breakwater_compute_contract::{ControlRequest, Failure};
 use breakwater_types::AccountId;
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,6 +39,8 @@ pub struct Handle {
     pub wake: Notify,
     /// `chaos` sets it. It is cleared when the generation changes.
     pub is_killed: AtomicBool,
+    /// The first process of a boot that has lost a volume. It is cleared when another boot succeeds.
+    pub failed_boot: Mutex<Option<u32>>,
 }
 
 pub struct Reconciler {
@@ -75,7 +78,14 @@ impl Reconciler {
     /// Registers its [`Handle`].
     pub fn new(host: &Arc<Host>, account: AccountId, id: String) -> Reconciler {
         let observed = watch::Sender::new(Observed::Exited);
-        let handle = Arc::new(Handle { id, account, observed, wake: Notify::new(), is_killed: AtomicBool::new(false) });
+        let handle = Arc::new(Handle {
+            id,
+            account,
+            observed,
+            wake: Notify::new(),
+            is_killed: AtomicBool::new(false),
+            failed_boot: Mutex::new(None),
+        });
         host.instances.handles.lock().insert(handle.id.clone(), handle.clone());
         Reconciler {
             host: host.clone(),
@@ -116,9 +126,14 @@ impl Reconciler {
         self.host.instances.is_shutting_down.load(Ordering::SeqCst)
     }
 
+    fn has_lost_volume(&self) -> bool {
+        self.boot.as_ref().is_some_and(|boot| *self.handle.failed_boot.lock() == Some(boot.init.pid))
+    }
+
     fn observe(&self) -> Observed {
         let boot = self.boot.as_ref().map(|boot| (boot.stage, boot.generation));
         match (self.processes.is_some(), boot) {
+            (true, _) if self.has_lost_volume() => Observed::Doomed,
             (true, Some((Stage::Booted, generation))) => Observed::Up(generation),
             (true, Some((Stage::ShuttingDown, _))) => Observed::ShuttingDown,
             (true, _) => Observed::Doomed,
@@ -266,6 +281,7 @@ impl Reconciler {
         self.handle.observed.send_replace(self.observe());
         boot.finish(&self.host, record).await?;
         self.set_stage(Stage::Booted);
+        *self.handle.failed_boot.lock() = None;
         tracing::info!(instance = record.id, elapsed_ms = self.booted_at.elapsed().as_millis(), "booted instance");
         Ok(())
     }
@@ -294,7 +310,7 @@ impl Reconciler {
     }
 
     fn note_exit(&mut self) {
-        let has_booted = matches!(self.observe(), Observed::Up(_));
+        let has_booted = matches!(self.observe(), Observed::Up(_)) || self.has_lost_volume();
         (self.processes, self.exit) = (None, Exit::read(&self.directory()));
         if self.booted_at.elapsed() >= STABLE_UPTIME {
             self.attempts.failures = 0;

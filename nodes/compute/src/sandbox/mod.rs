@@ -122,6 +122,13 @@ pub fn read_pid_file(path: &Path) -> Option<u32> {
     (start_time(pid) == Some(started)).then_some(pid)
 }
 
+/// Whether the process of a pid file has exited. False if the file can't be read, as when no descriptor is left.
+pub fn has_exited(path: &Path) -> bool {
+    // The file is opened again afterwards, because a lack of descriptors would also hide the process.
+    let is_readable = || fs::read_to_string(path).is_ok_and(|text| !text.is_empty());
+    is_readable() && read_pid_file(path).is_none() && is_readable()
+}
+
 /// Writes the file of [`read_pid_file`] for the calling process, whichever PID namespace it is in.
 pub fn write_own_pid_file(path: &Path) -> Result<()> {
     let pid: u32 = fs::read_link("/proc/self")?.to_string_lossy().parse()?;

@@ -10,7 +10,7 @@ use super::step::{self, Destination, Driver, MountStep, Step};
 use super::store::{IMAGE, NEW_IMAGE, Store, create_private_directory, is_mount_point};
 use super::{IoCounters, blocking, encryption, loop_device};
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::{find_program, read_pid_file};
+use crate::sandbox::{find_program, has_exited, read_pid_file};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_compute_contract::Failure;
 use breakwater_compute_contract::volumes::{Attachment, Volume};
@@ -206,6 +206,13 @@ impl Device {
         is_claimed(&self.path(store, NODE))
     }
 
+    /// Whether a process that serves the volume has died, so that every read and write fails. The fuse2fs of another
+    /// volume than the root also exits when the instance unmounts it, and the instance can mount that volume again.
+    pub fn has_failed(&self, store: &Store) -> bool {
+        encryption::has_lost_process(store, &self.volume_id)
+            || (self.is_root && has_exited(&self.path(store, FUSE_PID)))
+    }
+
     pub fn io_counters(&self, store: &Store) -> Option<IoCounters> {
         if let Some(number) = self.number {
             return loop_device::io_counters(number);
@@ -295,9 +302,13 @@ async fn revoke(host: &Host, directory: &Path, timeout: Duration) -> Result<()> 
 
 /// A loop device that is still in use can't be taken from its image. So the volume continues with a copy of the image.
 async fn flush_or_replace(host: &Host, volume_id: &str, timeout: Duration) -> Result<()> {
-    let stored = Store::open(host).await?.directory(host, volume_id).await?.join(IMAGE);
+    let store = Store::open(host).await?;
+    let stored = store.directory(host, volume_id).await?.join(IMAGE);
     let plain = encryption::plain_directory(host, volume_id).await?.join(IMAGE);
-    let is_unused = !plain.exists() || image_file::try_open_exclusive(&plain, timeout).await?.is_some();
+    // Without its process, the plaintext can't be opened, and no device reaches the image through it.
+    let is_unused = encryption::has_lost_process(store, volume_id)
+        || !plain.exists()
+        || image_file::try_open_exclusive(&plain, timeout).await?.is_some();
     blocking(move || {
         if !stored.exists() {
             return Ok(());

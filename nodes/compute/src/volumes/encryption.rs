@@ -7,7 +7,7 @@ use super::step::{self, Step};
 use super::store::{Store, create_private_directory, is_mount_point};
 use super::{blocking, copies};
 use crate::host::{CALL_TIMEOUT, Host};
-use crate::sandbox::read_pid_file;
+use crate::sandbox::{has_exited, read_pid_file};
 use anyhow::{Context, Result, bail};
 use breakwater_compute_contract::ControlRequest;
 use breakwater_compute_contract::volumes::{Volume, VolumeRequest};
@@ -86,4 +86,9 @@ pub async fn lock(store: &Store, id: &str) -> Result<()> {
         Ok(ignore_missing(fs::remove_dir_all(state))?)
     })
     .await
+}
+
+/// Whether a volume was unlocked, and the process that serves its plaintext has exited since.
+pub fn has_lost_process(store: &Store, id: &str) -> bool {
+    has_exited(&store.unlocked().join(id).join("pid"))
 }

@@ -35,7 +35,7 @@ use breakwater_node::Source;
 use device::Device;
 use mount_options::MountOptions;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -150,6 +150,13 @@ pub async fn release(host: &Arc<Host>, instance_id: &str) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The instances that have lost a volume, each with the first process of the boot that has lost it. It blocks.
+pub fn failed_boots(host: &Host) -> BTreeSet<(String, u32)> {
+    let Some(store) = host.volumes.store.get() else { return BTreeSet::new() };
+    let failed = Device::all(store).into_iter().filter(|device| device.has_failed(store));
+    failed.map(|device| (device.instance_id, device.pid)).collect()
 }
 
 #[derive(Clone, Copy, Default)]
