@@ -126,7 +126,7 @@ def test_secrets_need_a_permission_stay_text_and_stay_out_of_events(lab, environ
     poll("the permission", lambda: environment.update(options) == [])
     variables = environment.response()["variables"]
     assert (variables["PASSWORD"], variables["TOKEN"], variables["USER"]) == (value, "token-value", "webapp")
-    assert variables["AWS_ENDPOINT_URL"].startswith("http://169.254.")
+    assert variables["AWS_ENDPOINT_URL"].startswith("https://169.254.")
     assert instance.ssh("grep -rl 'token-valu[e]' /opt/elasticbeanstalk /etc/systemd /var/log /proc/*/cmdline").stdout == ""
 
     errors = deploy(

@@ -120,7 +120,45 @@ def test_a_launch_resolves_a_public_parameter(lab):
 def test_the_aws_command_is_installed_at_first_use_and_addresses_the_region(instance):
     instance.sudo("yum install -y aws-cli")
     url = instance.run("AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b aws s3 presign s3://bucket/key", timeout_s=600)
-    assert url.startswith("http://169.254.169.251/")
+    assert url.startswith("https://169.254.169.251/")
+
+
+DOWNLOADS = {
+    "curl": 'curl -sSf "$AWS_ENDPOINT_URL/$1/asset"',
+    "urllib": """python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())' \\
+        "$AWS_ENDPOINT_URL/$1/asset" """,
+}
+DOWNLOADS_BY_SDKS = {
+    "aws": 'aws s3 cp --no-sign-request "s3://$1/asset" -',
+    "boto3": """pip install -q --target /var/tmp/boto3 boto3 >&2; PYTHONPATH=/var/tmp/boto3 python3 -c 'if True:
+        import boto3, botocore.config, sys
+        s3 = boto3.client("s3", config=botocore.config.Config(signature_version=botocore.UNSIGNED))
+        print(s3.get_object(Bucket=sys.argv[1], Key="asset")["Body"].read().decode())' "$1" """,
+    "node": """yum install -y nodejs >&2
+        node -e 'require("https").get(process.argv[1], r => r.pipe(process.stdout))' "$AWS_ENDPOINT_URL/$1/asset" """,
+}
+
+
+@pytest.mark.parametrize(
+    "downloads", [pytest.param(DOWNLOADS, id="system"), pytest.param(DOWNLOADS_BY_SDKS, id="sdks", marks=long_only)]
+)
+def test_an_instance_reads_a_bucket_that_requires_tls(session, lab, instance, downloads):
+    s3, bucket = session.client("s3"), name("assets")
+    s3.create_bucket(Bucket=bucket)
+    lab.defer(s3.delete_bucket, Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="asset", Body=b"contents")
+    lab.defer(s3.delete_object, Bucket=bucket, Key="asset")
+    s3.delete_public_access_block(Bucket=bucket)
+    only_tls = {"Principal": "*", "Condition": {"Bool": {"aws:SecureTransport": "true"}}}
+    statement = allow("s3:GetObject", f"arn:aws:s3:::{bucket}/*") | only_tls
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [statement]}))
+    poll("the policy", lambda: instance.ssh(f'curl -sf "$AWS_ENDPOINT_URL/{bucket}/asset"').returncode == 0)
+    assert "AccessDenied" in instance.run(f"curl -s http://169.254.169.251/{bucket}/asset")
+    for client, script in downloads.items():
+        # A service has the environment of user data.
+        instance.run("cat > /var/tmp/download", stdin=script)
+        output = instance.run(f"sudo systemd-run -q --pipe sh /var/tmp/download {bucket}", timeout_s=900)
+        assert output == "contents", client
 
 
 def test_a_template_resolves_a_public_parameter(session):
@@ -176,7 +214,7 @@ def test_an_instance_has_its_names_users_and_environment(session, instance):
     for prefix in ("", "sudo", "sudo -i", "sudo systemd-run -q --pipe"):
         assert instance.run(f"{prefix} printenv AWS_REGION AWS_ENDPOINT_URL").split() == [
             session.region_name,
-            "http://169.254.169.251",
+            "https://169.254.169.251",
         ]
     assert instance.sudo("cat /home/*/.ssh/authorized_keys | uniq -c").split()[0] == "3"
     assert "openssh-server.amd64" in instance.run("yum list installed 'openssh*'")

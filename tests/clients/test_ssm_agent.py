@@ -63,7 +63,7 @@ class WaitingScript:
 
 def test_a_script_runs_as_root_with_the_instances_variables(fleet, instance):
     script = 'echo "$(id -un) $HOME $PWD $AWS_SSM_INSTANCE_ID $AWS_SSM_REGION_NAME $AWS_REGION ${AWS_ENDPOINT_URL%%:*}"'
-    assert fleet.output(instance, script) == f"root /root /root {instance.id} us-east-1 us-east-1 http"
+    assert fleet.output(instance, script) == f"root /root /root {instance.id} us-east-1 us-east-1 https"
     assert fleet.output(instance, "#!/usr/bin/python3\nprint(6 * 7)") == "42"
     in_directory = {"commands": ["pwd; echo bad >&2; exit 3"], "workingDirectory": ["/var/tmp"]}
     failed = fleet.run(instance, "", Parameters=in_directory)

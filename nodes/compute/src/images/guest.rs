@@ -6,9 +6,14 @@ use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::networks::{API_ADDRESS, NetworkInterface, RESOLVER_ADDRESS, private_dns_name};
+use breakwater_types::formats::INTEGRITY;
 
 const PROGRAM_DIRECTORY: &str = "/usr/lib/breakwater";
 const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
+
+/// The script `setup` adds the region's CA to the system's bundle.
+const REGION_CA: &str = "/etc/breakwater/ca.pem";
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 const PROGRAMS: &[(&str, &str)] = &[
     ("aws", include_str!("../../guest/bin/aws")),
@@ -98,16 +103,27 @@ pub fn guest_files(host: &Host, instance: &Instance) -> Result<Vec<GuestFile>> {
         "INSTANCE_ID={}\nHOST_NAME={host_name}\nDNS_NAME={dns_name}\nPRIVATE_ADDRESS={address}\nVCPUS={}\n",
         instance.id, instance.vcpus
     );
+    let ca =
+        std::fs::read(host.settings.common.identity_dir.join("ca.pem")).context("failed to read the region's CA")?;
+    // The certificates of older control nodes lack the address.
+    let scheme = if host.formats.active() >= INTEGRITY { "https" } else { "http" };
     let variables = [
-        format!("AWS_ENDPOINT_URL=http://{API_ADDRESS}"),
+        format!("AWS_ENDPOINT_URL={scheme}://{API_ADDRESS}"),
         format!("AWS_REGION={region}"),
         format!("AWS_DEFAULT_REGION={region}"),
+        // botocore, requests and Node.js come with their own lists of CAs.
+        format!("AWS_CA_BUNDLE={CA_BUNDLE}"),
+        format!("REQUESTS_CA_BUNDLE={CA_BUNDLE}"),
+        format!("NODE_EXTRA_CA_CERTS={REGION_CA}"),
     ];
     let machine_id = hex::encode(&digest(&SHA256, instance.id.as_bytes()).as_ref()[..16]);
     let public_key = instance.key.as_ref().map(|key| format!("{}\n", key.openssh.trim())).unwrap_or_default();
     let own = [
         file("/etc/machine-id", 0o444, format!("{machine_id}\n")),
         file("/etc/resolv.conf", 0o644, format!("nameserver {RESOLVER_ADDRESS}\nsearch {domain}\n")),
+        file(REGION_CA, 0o644, ca.clone()),
+        // `update-ca-certificates` builds the bundle from this directory.
+        file("/usr/local/share/ca-certificates/breakwater.crt", 0o644, ca),
         file("/etc/breakwater/instance", 0o644, identity),
         file("/etc/breakwater/environment", 0o644, variables.join("\n") + "\n"),
         file("/etc/breakwater/public-key", 0o644, public_key),

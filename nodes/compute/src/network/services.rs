@@ -32,6 +32,8 @@ pub async fn start(host: &Arc<Host>, router: &Arc<RouterHandle>, namespace: &Nam
         for (service, address) in [
             (Service::Metadata, SocketAddrV4::new(METADATA_ADDRESS, 80)),
             (Service::Api, SocketAddrV4::new(API_ADDRESS, 80)),
+            // The front door recognizes TLS by the first byte of a connection.
+            (Service::Api, SocketAddrV4::new(API_ADDRESS, 443)),
             (Service::Packages, SocketAddrV4::new(PACKAGES_ADDRESS, 80)),
             (Service::Proxy, PROXY),
         ] {
