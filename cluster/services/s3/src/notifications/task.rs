@@ -110,7 +110,7 @@ async fn send(ctx: &Context, publisher: &Publisher, queue: &Queue) -> Result<(),
     let (mut txn, mut bytes) = (Txn::default(), 0);
     for event in queue {
         let text = event.record.message(&ctx.region, event.revision).to_string();
-        let ops = publisher.ops(SUBJECT, text, ctx.clock.unix_ms()).map_err(MetaError::Invalid)?;
+        let ops = publisher.ops(SUBJECT, text, ctx.clock.unix_ms()).await.map_err(MetaError::Invalid)?;
         let size: usize = ops.iter().map(|op| if let Op::Put { value, .. } = op { value.len() } else { 0 }).sum();
         if !txn.success.is_empty() && (txn.success.len() + ops.len() > BATCH_OPS || bytes + size > BATCH_BYTES) {
             commit(ctx, std::mem::take(&mut txn)).await?;
