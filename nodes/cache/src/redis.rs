@@ -217,12 +217,14 @@ async fn read_reply(connection: &mut (impl AsyncBufRead + Unpin)) -> io::Result<
             '+' | ':' => texts.push(text.as_bytes().to_vec()),
             '-' => return Ok(Err(CacheError::from_reply(text))),
             // A negative count is a null array.
-            '*' => left += u64::try_from(count()?).unwrap_or_default(),
+            '*' => left = left.saturating_add(u64::try_from(count()?).unwrap_or_default()),
             '$' => {
-                let Ok(bytes) = usize::try_from(count()?) else { continue };
-                let mut value = vec![0; bytes + 2];
-                connection.read_exact(&mut value).await?;
-                value.truncate(bytes);
+                let Ok(bytes) = u64::try_from(count()?) else { continue };
+                // The buffer grows with what arrives, so that a wrong length can't exhaust the memory.
+                let mut value = Vec::new();
+                (&mut *connection).take(bytes).read_to_end(&mut value).await?;
+                // This fails if the value was cut short.
+                connection.read_exact(&mut [0; 2]).await?;
                 texts.push(value);
             }
             _ => return Err(malformed()),
