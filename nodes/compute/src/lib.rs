@@ -22,6 +22,11 @@ mod settings;
 mod snapshots;
 mod volumes;
 
+pub use balancers::fuzz_haproxy;
+pub use network::{fuzz_dns, fuzz_packets};
+pub use packages::fuzz_package_index;
+pub use volumes::fuzz_volume;
+
 use breakwater_node::{run, settings as read_settings};
 use sandbox::Sandbox;
 use settings::Settings;

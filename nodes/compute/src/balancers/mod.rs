@@ -18,6 +18,7 @@ mod runtime;
 mod targets;
 
 pub use process::{STEP, run_step};
+pub use runtime::fuzz_haproxy;
 
 use crate::host::Host;
 use anyhow::{Context, Result};

@@ -138,6 +138,16 @@ fn parse_statistics(text: &str) -> Option<Statistics> {
     Some(statistics)
 }
 
+/// A target of `tests/fuzz`, for HAProxy's responses and for users' text in its configuration, which must stay one word.
+pub fn fuzz_haproxy(data: &[u8]) {
+    use super::escape::{Backslash, literal, url_in_format, wildcards};
+    let text = String::from_utf8_lossy(data);
+    let _ = (parse_statistics(&text), parse_variable(&text));
+    for word in [literal(&text), url_in_format(&text), wildcards(&text, ".", Backslash::Escapes)] {
+        assert!(word.bytes().all(|byte| byte.is_ascii_graphic() && !b"'\"#$%".contains(&byte)), "{word}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -161,6 +161,18 @@ impl Query {
     }
 }
 
+/// A target of `tests/fuzz`. Every response to an instance's query repeats the question, and fits a datagram.
+pub fn fuzz_dns(data: &[u8]) {
+    let Some(query) = Query::parse(data) else { return };
+    let local = answer_locally(&VpcPlan::default(), "us-east-1", &query.name);
+    let name = Answer::Name(private_dns_name("us-east-1", Ipv4Addr::BROADCAST));
+    for answer in local.into_iter().chain([name, Answer::Addresses(vec![Ipv4Addr::LOCALHOST; 100])]) {
+        let response = query.response(&answer);
+        assert!(response.len() <= 512);
+        assert_eq!(response[HEADER_BYTES..query.bytes.len()], data[HEADER_BYTES..query.bytes.len()]);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

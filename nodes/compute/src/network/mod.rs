@@ -25,7 +25,9 @@ mod splice;
 mod tunnel;
 
 pub use commands::Namespace;
+pub use dns::fuzz_dns;
 pub use plan::RunningBalancer;
+pub use tunnel::fuzz_packets;
 
 use crate::host::{Host, RunningInstance};
 use crate::sandbox::{Sandbox, find_program};

@@ -162,3 +162,17 @@ impl Handler for PeerHandler {
         })
     }
 }
+
+/// A target of `tests/fuzz`. A peer's request can be sent again, and packets are routed by the addresses in their header.
+pub fn fuzz_packets(data: &[u8]) {
+    let Ok(request) = from_message::<PeerRequest>(data) else { return };
+    let encoded = to_stored(&request).expect("a request can be encoded");
+    assert_eq!(from_message::<PeerRequest>(&encoded).and_then(|again| to_stored(&again)), Ok(encoded));
+    let PeerRequest::Packets { packets, .. } = request else { return };
+    for packet in packets {
+        match addresses(&packet) {
+            Some((source, destination)) => assert_eq!(packet[12..20], [source.octets(), destination.octets()].concat()),
+            None => assert!(packet.len() < 20 || packet[0] >> 4 != 4),
+        }
+    }
+}

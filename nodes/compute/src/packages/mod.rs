@@ -13,6 +13,8 @@ mod tests;
 mod upstream;
 mod url;
 
+pub use pypi::fuzz_package_index;
+
 use crate::host::{GuestContent, GuestFile, Host};
 use breakwater_compute_contract::networks::PACKAGES_ADDRESS;
 use breakwater_node::Source;

@@ -76,6 +76,19 @@ pub fn rewrite(project: &str, page: &str) -> String {
     out + "</body></html>\n"
 }
 
+/// A target of `tests/fuzz`. A rewritten page offers the same files, and all its links lead to the proxy.
+pub fn fuzz_package_index(data: &[u8]) {
+    let page = String::from_utf8_lossy(data);
+    let base = super::url::Url::parse("https://mirror.example/simple/project/").expect("a URL");
+    for url in links(&page).filter_map(|link| base.resolve(&link.reference)) {
+        assert!(url.with_suffix(".metadata").location().ends_with(".metadata"));
+    }
+    let rewritten = rewrite("project", &page);
+    let files = |page| links(page).map(|link| (link.sha256(), link.file_name)).collect::<Vec<_>>();
+    assert_eq!(files(&rewritten), files(&page));
+    assert!(links(&rewritten).all(|link| link.reference.starts_with("/pypi/files/project/")));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

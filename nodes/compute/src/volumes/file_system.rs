@@ -124,6 +124,19 @@ pub fn grow_mounted(node: &Path, bytes: u64) -> Result<bool> {
     }
 }
 
+/// A target of `tests/fuzz`, for what an instance controls: a volume's superblock and its mount options.
+pub fn fuzz_volume(data: &[u8]) {
+    let header = std::array::from_fn(|index| data.get(index).copied().unwrap_or_default());
+    if let Some(FileSystem::Ext { block_bytes, .. } | FileSystem::Xfs { block_bytes, .. }) = FileSystem::parse(&header)
+    {
+        // Growing divides by it.
+        assert!(block_bytes > 0);
+    }
+    if let Ok(options) = MountOptions::parse(&String::from_utf8_lossy(data)) {
+        assert!(options.driver.iter().all(|option| !option.contains(['/', ',', '\0'])));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

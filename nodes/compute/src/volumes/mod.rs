@@ -22,6 +22,7 @@ mod step;
 mod store;
 
 pub use copies::{VolumeCopy, copy};
+pub use file_system::fuzz_volume;
 pub use guest::guest_files;
 pub use image_file::copy as copy_image;
 pub use step::{STEP, run_step};
