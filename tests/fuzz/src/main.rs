@@ -1,6 +1,8 @@
 //! libFuzzer on the target that BREAKWATER_FUZZ_TARGET names. `scripts/fuzz` builds and starts it.
 #![no_main]
 
+mod limits;
+
 use breakwater_fuzz::{TARGETS, Target, target};
 use std::sync::OnceLock;
 
@@ -16,4 +18,4 @@ fn chosen() -> &'static Target {
     })
 }
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| (chosen().run)(data));
+libfuzzer_sys::fuzz_target!(init: limits::report_stack_overflows(), |data: &[u8]| (chosen().run)(data));

@@ -57,57 +57,22 @@ fn run(name: &str, rounds: u32) {
     }
 }
 
-#[test]
-fn every_target_has_a_test() {
-    let tested = [
-        "advisory",
-        "bundle",
-        "dax",
-        "document",
-        "expression",
-        "filter",
-        "form",
-        "formula",
-        "guard",
-        "import",
-        "jwt",
-        "key",
-        "log",
-        "math",
-        "multipart",
-        "number",
-        "pattern",
-        "payload",
-        "policy",
-        "proxy",
-        "record",
-        "recurrence",
-        "regex",
-        "rule",
-        "runbook",
-        "saml",
-        "schedule",
-        "search",
-        "select",
-        "signature",
-        "statement",
-        "stored",
-        "template",
-        "token",
-        "upload",
-        "value",
-        "widget",
-    ];
-    assert_eq!(TARGETS.iter().map(|target| target.name).collect::<Vec<_>>(), tested);
-}
-
 macro_rules! targets {
-    ($($name:ident $rounds:literal),* $(,)?) => {$(
+    ($($name:ident $rounds:literal),* $(,)?) => {
+        $(
+            #[test]
+            fn $name() {
+                run(stringify!($name), $rounds);
+            }
+        )*
+
         #[test]
-        fn $name() {
-            run(stringify!($name), $rounds);
+        fn every_target_has_a_test() {
+            let mut tested = [$(stringify!($name)),*];
+            tested.sort_unstable();
+            assert_eq!(TARGETS.iter().map(|target| target.name).collect::<Vec<_>>(), tested);
         }
-    )*};
+    };
 }
 
 targets! {
@@ -116,4 +81,10 @@ targets! {
     value 500_000, filter 50_000, math 20_000, pattern 3_000, rule 100_000, schedule 100_000, search 50_000, widget 2_000,
     template 10_000, regex 20_000, document 10_000, advisory 20_000, runbook 10_000, import 20_000, guard 50_000,
     select 50_000, bundle 10_000, formula 100_000, recurrence 10_000, multipart 20_000, upload 50_000,
+    payload 20_000, action_parameter 20_000, agent 20_000, apt 5_000, cbor 10_000, criteria 10_000, dns 20_000,
+    ec2_filter 20_000, ec2_query 10_000, encrypted_file 2_000, event_selectors 10_000, haproxy 5_000, json 10_000,
+    key_pair 5_000, ldap 20_000, legacy 20_000, lifecycle 10_000, memcached 10_000, metric_block 10_000,
+    package_index 10_000, packets 20_000, pem 5_000, query 10_000, range 20_000, redis 20_000, request 10_000,
+    retry_policy 10_000, stack_policy 10_000, volume 5_000, wal 20_000, xml 10_000,
+    received_wal 20_000,
 }
