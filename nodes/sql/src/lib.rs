@@ -39,6 +39,7 @@ mod usage;
 mod wal;
 
 pub use iam_auth::fuzz_ldap;
+pub use received_wal::fuzz_received_wal;
 pub use wal::fuzz_wal;
 
 use breakwater_node::{run, settings as read_settings};

@@ -101,6 +101,26 @@ fn continues_after(read: impl Fn(u64, &mut [u8]) -> io::Result<()>, replayed: u6
     Ok(received > page)
 }
 
+/// A target of `tests/fuzz`. The input has the replayed and received positions and the next record's length, then for
+/// each page whether it is written, and what remains of its record. To know what was received never hides WAL.
+pub fn fuzz_received_wal(data: &[u8]) {
+    let Some((&[a, b, received_kib, length @ ..], pages)) = data.split_first_chunk::<7>() else { return };
+    let first = SEGMENT_BYTES - 2 * PAGE_BYTES;
+    let read = |position: u64, bytes: &mut [u8]| {
+        let page = pages.as_chunks::<5>().0.get(((position - first) / PAGE_BYTES) as usize);
+        match (page, bytes.len(), position % PAGE_BYTES) {
+            (Some([1..=255, ..]), 8, _) => bytes.copy_from_slice(&(position - 8).to_ne_bytes()),
+            (Some([_, remaining @ ..]), 4, 16) => bytes.copy_from_slice(remaining),
+            (Some(_), 4, _) => bytes.copy_from_slice(&length),
+            _ => {}
+        }
+        Ok(())
+    };
+    let replayed = first + u64::from(u16::from_be_bytes([a, b]));
+    let continues = |received| continues_after(read, replayed, received).expect("it is in memory");
+    assert!(continues(first + (u64::from(received_kib) << 10)) || !continues(0));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
