@@ -52,4 +52,9 @@ pub fn report_stack_overflows() {
     let stack = libc::stack_t { ss_sp: memory.as_mut_ptr().cast(), ss_flags: 0, ss_size: memory.len() };
     // SAFETY: The memory has this size, and is never freed or used for anything else.
     assert_eq!(unsafe { libc::sigaltstack(&raw const stack, std::ptr::null_mut()) }, 0);
+    // libFuzzer's handler takes this flag from the action that it replaces.
+    // SAFETY: All zeros are the default action, with an empty mask.
+    let action = libc::sigaction { sa_flags: libc::SA_ONSTACK, ..unsafe { std::mem::zeroed() } };
+    // SAFETY: The action is valid, and installs no handler.
+    assert_eq!(unsafe { libc::sigaction(libc::SIGSEGV, &raw const action, std::ptr::null_mut()) }, 0);
 }
