@@ -158,6 +158,8 @@ pub struct Group {
     /// Of all groups of the process.
     pub(crate) proposals: Arc<AtomicU64>,
     pub(crate) elections: Arc<Elections>,
+    /// Whether no quorum has acknowledged this leader in time.
+    pub(crate) lacks_quorum: Arc<AtomicBool>,
     /// Starts the process's heartbeat timer.
     pub(crate) woken: Arc<tokio::sync::Notify>,
 }

@@ -265,11 +265,13 @@ impl Groups {
         // A replica that may have granted a lease doesn't stand for election while that may be alive.
         let first_election_delay = Duration::from_millis(if had_log { self.settings.election_ms_max } else { 0 });
         let elections = Arc::new(Elections::new(Instant::now() + first_election_delay));
+        let lacks_quorum = Arc::new(AtomicBool::new(false));
         let network = Network {
             group: id,
             transport: self.transport.clone(),
             uploads: state.uploads.clone(),
             elections: elections.clone(),
+            lacks_quorum: lacks_quorum.clone(),
         };
         let log = GroupLog::new(id, self.log.clone());
         let raft = Raft::new(member, config, network, log.clone(), Machine { state: state.clone() })
@@ -307,6 +309,7 @@ impl Groups {
             had_log,
             proposals: self.proposals.clone(),
             elections,
+            lacks_quorum,
             woken: self.woken.clone(),
         });
         group.apply_election_backoff();

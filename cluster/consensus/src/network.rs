@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -90,14 +91,14 @@ pub(crate) fn decode_request(bytes: &[u8]) -> Result<Addressed, String> {
     Ok(addressed)
 }
 
-/// Records how long a vote took, or had taken when openraft gave it up, so that the next one has more time. A vote waits
-/// for the voter's disk, which the transport's pings don't measure.
-struct VoteTimer<'a> {
+/// Records how long a call took, or had taken when openraft gave it up, so that the next one has more time. A vote and a
+/// heartbeat wait for the peer's disk, which the transport's pings don't measure.
+struct CallTimer<'a> {
     client: &'a Client,
     began: Instant,
 }
 
-impl Drop for VoteTimer<'_> {
+impl Drop for CallTimer<'_> {
     fn drop(&mut self) {
         let is_alive = self.client.transport.heard(&self.client.target).borrow().is_some_and(|at| at > self.began);
         if is_alive {
@@ -117,6 +118,7 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<Transport>,
     pub(crate) uploads: Arc<Uploads>,
     pub(crate) elections: Arc<Elections>,
+    pub(crate) lacks_quorum: Arc<AtomicBool>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -125,7 +127,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         let (transport, uploads) = (self.transport.clone(), self.uploads.clone());
         let elections = self.elections.clone();
-        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads, elections }
+        let lacks_quorum = self.lacks_quorum.clone();
+        Client {
+            group: self.group,
+            to: target,
+            target: member.name.clone(),
+            transport,
+            uploads,
+            elections,
+            lacks_quorum,
+        }
     }
 }
 
@@ -136,6 +147,7 @@ pub(crate) struct Client {
     transport: Arc<Transport>,
     uploads: Arc<Uploads>,
     elections: Arc<Elections>,
+    lacks_quorum: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -163,6 +175,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // One slow disk doesn't matter while a quorum responds in time.
+        let is_measured = rpc.entries.is_empty() && self.lacks_quorum.load(Ordering::Relaxed);
+        let _timer = is_measured.then(|| CallTimer { client: self, began: Instant::now() });
         self.ask(Request::Append(rpc), option.hard_ttl()).await
     }
 
@@ -188,7 +203,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let _timer = VoteTimer { client: self, began: Instant::now() };
+        let _timer = CallTimer { client: self, began: Instant::now() };
         self.ask(Request::Vote(rpc), option.hard_ttl()).await
     }
 

@@ -36,14 +36,6 @@ impl Group {
         acked.is_none_or(|acked| acked.into_inner().elapsed() >= self.lease)
     }
 
-    /// The latest time since which enough other nodes for a quorum have responded to anything.
-    pub(crate) fn quorum_reached_at(&self) -> Option<Instant> {
-        let others = self.other_voters();
-        let mut heard: Vec<_> = others.iter().map(|(_, node)| *self.transport.heard(node).borrow()).collect();
-        heard.sort_unstable();
-        *heard.get(others.len() / 2)?
-    }
-
     /// Whether the links to all other voters are slow.
     pub(crate) fn is_remote(&self) -> bool {
         if slowdown::measure().round_trip < REMOTE_ROUND_TRIP_MIN || is_overloaded() {

@@ -12,7 +12,7 @@ enum Permission {
     Write,
     /// Allows puts, but not reads or deletes.
     Add,
-    /// Allows a put only to the key that ends in the caller's name, whatever other rules allow.
+    /// Allows a put to the key that ends in the caller's name. No rule allows a change of the others.
     Own,
 }
 
@@ -111,8 +111,8 @@ fn may_put(rules: &[Rule], caller: &NodeName, key: &[u8]) -> bool {
     }
 }
 
-fn may_delete(rules: &[Rule], key: &[u8]) -> bool {
-    owner(rules, key).is_none()
+fn may_delete(rules: &[Rule], caller: &NodeName, key: &[u8]) -> bool {
+    owner(rules, key).is_none_or(|owner| owner == caller.as_str().as_bytes())
         && rules.iter().any(|(prefix, permission)| *permission == Permission::Write && matched(prefix, key).is_some())
 }
 
@@ -163,7 +163,7 @@ impl Access {
                 compared
                     && success.iter().chain(failure).all(|op| match op {
                         Op::Put { key, .. } => may_put(rules, caller, key) || founds_region(rules, txn, key),
-                        Op::Delete { key } => may_delete(rules, key),
+                        Op::Delete { key } => may_delete(rules, caller, key),
                         Op::DeleteRange { start, end } => may_delete_range(rules, start, end),
                         Op::Get { key } => may_read(rules, key),
                         Op::Range { start, end, .. } => some(start, end),
@@ -289,7 +289,7 @@ mod tests {
             assert!(allows(&txn(Op::Get { key: key.into() })));
         }
         assert!(!allows(&txn(Op::DeleteRange { start: b"cluster/stats/".to_vec(), end: b"cluster/stats0".to_vec() })));
-        assert!(put("cluster/leader/01") && delete("cluster/stats/01"));
+        assert!(put("cluster/leader/01") && delete("cluster/stats/01") && delete("cluster/stats/load/a"));
         let founding = |failure: Vec<Op>| {
             let compares = vec![Compare::Absent(ACTIVE.to_vec()), Compare::Absent(DECLARED.to_vec())];
             let txn = Txn { compares, success: vec![Op::put(ACTIVE, vec![])], failure };

@@ -28,6 +28,8 @@ pub enum MetaError {
 
 /// One attempt's share of the time, so that a node that fell silent doesn't use up all of it.
 const ATTEMPT: Duration = Duration::from_millis(1_500);
+/// For so long the store surely remembers a request id.
+const RETRY_AGE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
@@ -92,6 +94,7 @@ impl MetaClient {
         let is_write = matches!(request, Request::Txn { .. });
         // A request's own deadline includes the grace, which a constant timeout lacks.
         let grace = if request::is_deadline(deadline) { Duration::ZERO } else { slowdown::grace() };
+        let began = Instant::now();
         let mut unknown = None;
         let mut why = "no control node is known".to_owned();
         let mut next = 0;
@@ -126,6 +129,15 @@ impl MetaClient {
                     None
                 }
                 Ok(Response::Invalid(text)) => return Err(MetaError::Invalid(text)),
+                // The store remembers a limited number of request ids. This late, it may have evaluated the transaction again,
+                // and the comparisons may have failed because of the first attempt.
+                Ok(Response::Txn(outcome))
+                    if !outcome.succeeded && began.elapsed() > RETRY_AGE_MAX && unknown.is_some() =>
+                {
+                    return Err(MetaError::Unknown(
+                        "the transaction may have been applied before its retry".to_owned(),
+                    ));
+                }
                 Ok(response) => {
                     *self.inner.leader.lock() = Some(node);
                     return Ok(response);

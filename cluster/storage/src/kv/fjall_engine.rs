@@ -72,6 +72,8 @@ pub(super) struct FjallEngine {
     data: Keyspace,
     memtable_bytes: u64,
     flush_bytes: AtomicU64,
+    /// How many syncs are under way. fjall's writers wait for them.
+    syncs: AtomicU64,
     /// Held by a writer that rotates the memtable or merges.
     tidying: Mutex<()>,
     /// For tests: where it is noted what is synced, so that a loss of power can be told from the end of the process.
@@ -128,6 +130,7 @@ impl FjallEngine {
                 data,
                 memtable_bytes,
                 flush_bytes,
+                syncs: AtomicU64::new(0),
                 tidying: Mutex::default(),
                 noted,
             })
@@ -210,7 +213,10 @@ impl Engine for FjallEngine {
 
     fn sync(&self) -> Result<(), StorageError> {
         self.writeback.catch_up();
-        guarded(NAME, || self.db.persist(PersistMode::SyncData).map_err(|e| error("syncing", e)))?;
+        self.syncs.fetch_add(1, Ordering::SeqCst);
+        let synced = guarded(NAME, || self.db.persist(PersistMode::SyncData).map_err(|e| error("syncing", e)));
+        self.syncs.fetch_sub(1, Ordering::SeqCst);
+        synced?;
         match &self.noted {
             Some(dir) => power_loss::note(dir).map_err(|e| io_error("noting what is synced", e)),
             None => Ok(()),
@@ -218,7 +224,9 @@ impl Engine for FjallEngine {
     }
 
     fn is_congested(&self) -> bool {
-        self.data.tree.sealed_memtable_count() >= MEMTABLES_WAITING || self.data.tree.l0_run_count() >= RUNS_WAITING
+        self.syncs.load(Ordering::SeqCst) > 0
+            || self.data.tree.sealed_memtable_count() >= MEMTABLES_WAITING
+            || self.data.tree.l0_run_count() >= RUNS_WAITING
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {

@@ -64,7 +64,9 @@ impl Partition {
     /// Returns the result of a write that was applied before, or `None` if it certainly wasn't.
     pub fn earlier_result(&self, write: &ItemWrite) -> Result<Option<WriteDone>, PartitionError> {
         let done = self.remembered(write.request_id)?;
-        if done.is_none() && write.age_ms > 0 && self.machine.may_be_forgotten(write.age_ms, ON_ITS_WAY_MS_MAX) {
+        // A slow node gives each attempt more time.
+        let margin_ms = || ON_ITS_WAY_MS_MAX + breakwater_runtime::slowdown::grace().as_millis() as u32;
+        if done.is_none() && write.age_ms > 0 && self.machine.may_be_forgotten(write.age_ms, margin_ms()) {
             return Err(PartitionError::Unknown("the retry is older than what is remembered".to_owned()));
         }
         Ok(done)
