@@ -65,7 +65,16 @@ impl Worker {
 
     /// Returns the response of [`Worker::call_once`], or null if no attempt succeeded. None can succeed afterwards.
     pub async fn close_receipt(&self) -> Result<Value, AwsError> {
-        let (key, deadline) = (self.receipt_key(), Instant::now() + STORE_TIMEOUT);
+        self.close(self.receipt_key()).await
+    }
+
+    /// Keeps a step that found nothing to do from being repeated. By then, a later step may have given it something.
+    pub async fn close_step(&self, step: &UniqueStep) -> Result<(), AwsError> {
+        self.close(step.receipt.clone()).await.map(drop)
+    }
+
+    async fn close(&self, key: Vec<u8>) -> Result<Value, AwsError> {
+        let deadline = Instant::now() + STORE_TIMEOUT;
         let success = vec![Op::put(key.clone(), Value::Null.to_string().into_bytes())];
         let txn = Txn { compares: vec![Compare::Absent(key.clone())], success, failure: vec![] };
         self.ctx.meta.txn(txn, deadline).await.map_err(AwsError::unavailable)?;

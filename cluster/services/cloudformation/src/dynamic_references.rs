@@ -81,7 +81,11 @@ impl Worker {
     /// Resolves only the references to plain parameters, so the result may be stored.
     pub async fn resolve_plain(&self, text: String) -> Result<String, AwsError> {
         let mut value = Value::from(text.as_str());
-        self.resolve_selected(&mut value, |reference| !is_secret(reference)).await?;
+        let resolved = self.resolve_selected(&mut value, |reference| !is_secret(reference)).await?;
+        // The result is resolved again, which would let whoever may write a parameter read the stack's secrets.
+        if resolved.values().any(|value| value.contains(BEGIN)) {
+            return Err(invalid("A parameter that names a resource can't contain a dynamic reference."));
+        }
         Ok(value.as_str().map_or(text, str::to_owned))
     }
 

@@ -141,6 +141,10 @@ impl Worker {
                     *is_changed |= e.status >= 500 || was_retried;
                     return Err(failed(e));
                 }
+                Err(_) | Ok(Value::Null) if is_removal => {
+                    *is_changed = true;
+                    self.close_step(&step).await?;
+                }
                 _ => *is_changed = true,
             }
             self.wait_until_ready(kind, id).await?;

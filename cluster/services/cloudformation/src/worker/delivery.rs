@@ -67,7 +67,12 @@ impl Worker {
                 result = Err(AwsError::internal("a fault point has dropped the response"));
             }
             match &result {
-                Err(e) if is_transient(e) && started.elapsed() < retry_timeout(e) && self.pause().await.is_ok() => {
+                Err(e)
+                    if is_transient(e)
+                        && started.elapsed() < retry_timeout(e)
+                        && self.check_update_continues().is_ok()
+                        && self.pause().await.is_ok() =>
+                {
                     tracing::debug!(service, operation, code = %e.code, "failed to call for a resource, will retry");
                     was_retried |= e.status >= 500;
                 }

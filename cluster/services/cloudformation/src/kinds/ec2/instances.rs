@@ -131,7 +131,14 @@ fn change_volumes(update: &Update<'_>) -> Vec<Step> {
     let attachments = || items(&update.description[MAPPINGS]).map(|mapping| &mapping["Ebs"]);
     let is_attached =
         |volume: &Value| attachments().any(|ebs| ebs["VolumeId"] == volume["VolumeId"] && ebs["Status"] != "detaching");
-    let detached = Vec::from_iter(update.removed("Volumes").into_iter().filter(|volume| is_attached(volume)));
+    // A resumed worker may find the volume at its new device already.
+    let is_at_its_device = |volume: &Value| {
+        items(&update.description[MAPPINGS]).any(|mapping| {
+            mapping["Ebs"]["VolumeId"] == volume["VolumeId"] && mapping["DeviceName"] == volume["Device"]
+        })
+    };
+    let removed = update.removed("Volumes").into_iter();
+    let detached = Vec::from_iter(removed.filter(|volume| is_attached(volume) && is_at_its_device(volume)));
     let is_moved = |volume: &Value| detached.iter().any(|old| old["VolumeId"] == volume["VolumeId"]);
     let attached = update.added("Volumes").into_iter().filter(|volume| !is_attached(volume) || is_moved(volume));
     let mut steps = Vec::from_iter(detached.iter().map(|volume| volume_call("DetachVolume", update.id, volume)));
