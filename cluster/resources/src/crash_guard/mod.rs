@@ -117,12 +117,14 @@ impl Guard {
     }
 
     fn hung(&self, key: &[u8]) {
-        tracing::error!(record = %String::from_utf8_lossy(key), "a background task hangs on this record, setting it aside");
+        let record = String::from_utf8_lossy(key);
+        tracing::error!(%record, "a background task hangs on this record, setting it aside");
         let _ = self.outcomes.send(Outcome::Hung(key.to_vec()));
     }
 
     fn crashed(&self, key: &[u8]) {
-        tracing::error!(record = %String::from_utf8_lossy(key), "a background task crashed or timed out on this record");
+        let record = String::from_utf8_lossy(key);
+        tracing::error!(%record, "a background task crashed or timed out on this record");
         self.retry_at.lock().insert(key.to_vec(), Instant::now() + RETRY_DELAY);
         // The receiver lives as long as the runtime.
         let _ = self.outcomes.send(Outcome::Crashed(key.to_vec()));

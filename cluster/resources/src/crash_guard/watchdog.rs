@@ -5,7 +5,7 @@
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,7 +16,7 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 thread_local! {
     static STAT_FILE: Option<Arc<Path>> =
-        std::fs::read_link("/proc/thread-self").ok().map(|thread| PathBuf::from("/proc").join(thread).join("stat").into());
+        std::fs::read_link("/proc/thread-self").ok().map(|thread| Path::new("/proc").join(thread).join("stat").into());
 }
 
 /// When work counts as hanging.
