@@ -86,6 +86,10 @@ fn rules(user: &User) -> Vec<String> {
         true => rules.push("nopass".to_owned()),
         false => rules.extend(user.passwords.iter().map(|hash| format!("#{hash}"))),
     }
+    // With `acl-pubsub-default allchannels`, `reset` grants all channels, and Redis then refuses a pattern for some.
+    if user.access.split_whitespace().any(|rule| rule.starts_with('&')) {
+        rules.push("resetchannels".to_owned());
+    }
     rules.extend(user.access.split_whitespace().map(str::to_owned));
     rules.extend(DENIED.split_whitespace().map(str::to_owned));
     rules.extend(INTERNAL_COMMANDS.map(|command| format!("-{command}")));
