@@ -1,6 +1,7 @@
 //! Finds the instances that have lost a volume. Their processes still exist, but can't read or write it.
 
 use super::blocking;
+use super::plan::Observed;
 use crate::host::Host;
 use crate::volumes;
 use std::collections::BTreeSet;
@@ -18,6 +19,10 @@ pub async fn run(host: Arc<Host>) {
         // One poll alone may have read a device just before it was closed.
         for (id, init_pid) in current.intersection(&previous) {
             let Some(handle) = host.instances.handles.lock().get(id).cloned() else { continue };
+            // At a shutdown, the processes that serve the volumes exit one by one.
+            if !matches!(*handle.observed.borrow(), Observed::Up(_)) {
+                continue;
+            }
             if handle.failed_boot.lock().replace(*init_pid) != Some(*init_pid) {
                 tracing::warn!(instance = id, "a process that serves a volume has died, restarting the instance");
                 handle.wake.notify_one();
