@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import shutil
+import subprocess
 import tomllib
 import urllib.request
 
@@ -91,8 +93,21 @@ def test_bad_arguments_change_nothing(region):
     assert region.data_hosts() == before
 
 
-def test_a_zone_gets_a_new_node_and_loses_its_first_under_load(region):
+def is_admitted(region, identity, host):
+    """Whether the holder of a node's certificate can open a stream to a host. The stream is empty."""
+    url = f"https://{region.config(host)['address']}:7400/breakwater.transport.Peer/Exchange"
+    command = ["curl", "--silent", "--include", "--http2", "--insecure", "--max-time", "60", "--data", ""]
+    command += ["--cert", identity / "node.pem", "--key", identity / "node.key", "-H", "content-type: application/grpc", url]
+    response = subprocess.run(command, capture_output=True, text=True).stdout
+    assert "application/grpc" in response
+    return "grpc-status: 7" not in response
+
+
+def test_a_zone_gets_a_new_node_and_loses_its_first_under_load(region, tmp_path):
     edge = region.status()["edge"]["pid"]
+    identity = shutil.copytree(region.config("dynamo-node-a1")["identity_dir"], tmp_path / "identity")
+    peers = ("control-node-b1", "dynamo-node-b1", "kms-node-a1")
+    assert all(is_admitted(region, identity, peer) for peer in peers)
     with writes_without_errors(region, "replace"):
         assert region.add("az-a") == "dynamo-node-a2"
         assert "dynamo-node-a2" in region.edge_backends()
@@ -107,6 +122,7 @@ def test_a_zone_gets_a_new_node_and_loses_its_first_under_load(region):
     wait_for("the edge's list", lambda: region.edge_backends() == remaining)
     assert region.status()["edge"]["pid"] == edge
     assert not region.folder("dynamo-node-a1").exists()
+    wait_for("its certificate is refused", lambda: not any(is_admitted(region, identity, peer) for peer in peers))
     assert "no target" in region.refusal("chaos", "start", "dynamo-node-a1")
     assert "removed dynamo-node-a1" in region.run("node", "remove", "dynamo-node-a1")
     region.wait_whole()

@@ -49,7 +49,7 @@ CLIENT_GROUPS = {
     "s3": "s3 bucket multipart",
     "iam": "iam accounts federation saml sessions passwords root_user signatures source_address instances",
     "trails": "trail cloudtrail story",
-    "faults": "fis injected_faults",
+    "faults": "fis injected_faults overload",
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
     "permissions": "derived_permissions indirect_permissions",
     "region": "",
