@@ -357,6 +357,7 @@ mod tests {
             balancers_unavailable: None,
             problems: Vec::new(),
             region_problems: Vec::new(),
+            slowdown: Slowdown::default(),
         }
     }
 
