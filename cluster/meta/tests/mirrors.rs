@@ -120,24 +120,24 @@ impl Store {
 async fn a_store_of_more_than_a_message_is_mirrored_while_it_changes() -> Result<()> {
     let store = Arc::new(Store::start().await?);
     for n in 0..40 {
-        store.put(&format!("cluster/large/{n:02}"), vec![n; 1_000_000]).await?;
+        store.put(&format!("cluster/feed/large/{n:02}"), vec![n; 1_000_000]).await?;
     }
     let changing = {
         let store = store.clone();
         tokio::spawn(async move {
             let mut last = 0;
             for n in 0..60usize {
-                last = store.put(&format!("cluster/large/{:02}", n % 40), vec![200; 1_000_000 - n]).await?;
+                last = store.put(&format!("cluster/feed/large/{:02}", n % 40), vec![200; 1_000_000 - n]).await?;
             }
             anyhow::Ok(last)
         })
     };
-    let mirror = Mirror::start(store.client(), b"cluster/large/".to_vec());
+    let mirror = Mirror::start(store.client(), b"cluster/feed/large/".to_vec());
     assert!(mirror.filled(patience()).await);
-    assert_eq!(mirror.scan_prefix(b"cluster/large/").len(), 40, "a node that only learns was believed");
+    assert_eq!(mirror.scan_prefix(b"cluster/feed/large/").len(), 40, "a node that only learns was believed");
     let last = changing.await??;
     assert!(mirror.wait_for(last, patience()).await);
-    for (n, entry) in (0..).zip(mirror.scan_prefix(b"cluster/large/")) {
+    for (n, entry) in (0..).zip(mirror.scan_prefix(b"cluster/feed/large/")) {
         let newest: usize = if n < 20 { 40 + n } else { n };
         assert_eq!((entry.value.len(), entry.value[0]), (1_000_000 - newest, 200), "{n}");
     }
@@ -152,14 +152,14 @@ async fn a_kept_mirror_begins_as_it_was_and_says_how_old_it_is() -> Result<()> {
     let store = Store::start().await?;
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::new(1));
     let clock = ManualClock::new(1_000_000_000);
-    let kept = |client| Mirror::start_kept(client, b"cluster/kept/".to_vec(), disk.clone(), clock.clone());
+    let kept = |client| Mirror::start_kept(client, b"cluster/feed/kept/".to_vec(), disk.clone(), clock.clone());
     for n in 0..10 {
-        store.put(&format!("cluster/kept/{n}"), vec![n]).await?;
+        store.put(&format!("cluster/feed/kept/{n}"), vec![n]).await?;
     }
     let first = kept(store.client());
     assert!(first.filled(patience()).await && first.is_fresh());
     // One change by the watch, which is kept too; then the node ends.
-    let revision = store.put("cluster/kept/3", vec![33]).await?;
+    let revision = store.put("cluster/feed/kept/3", vec![33]).await?;
     assert!(first.wait_for(revision, patience()).await);
     let until = patience();
     loop {
@@ -171,18 +171,18 @@ async fn a_kept_mirror_begins_as_it_was_and_says_how_old_it_is() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     drop(first);
-    store.put("cluster/kept/new", vec![1]).await?;
+    store.put("cluster/feed/kept/new", vec![1]).await?;
     clock.advance_ms(7_000);
     let again = kept(store.cut_off());
     assert!(again.filled(Instant::now()).await && !again.is_fresh());
     assert!(again.age_ms().is_some_and(|age| age >= 7_000));
-    assert_eq!(again.scan_prefix(b"cluster/kept/").len(), 10);
-    assert_eq!(again.get(b"cluster/kept/3").map(|e| e.value.to_vec()), Some(vec![33]));
+    assert_eq!(again.scan_prefix(b"cluster/feed/kept/").len(), 10);
+    assert_eq!(again.get(b"cluster/feed/kept/3").map(|e| e.value.to_vec()), Some(vec![33]));
     drop(again);
     // And with the control store there it goes on from where it was.
     let third = kept(store.client());
     let until = patience();
-    while third.get(b"cluster/kept/new").is_none() {
+    while third.get(b"cluster/feed/kept/new").is_none() {
         anyhow::ensure!(Instant::now() < until, "it stays old");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
