@@ -28,7 +28,7 @@ pub enum MetaError {
 
 /// One attempt's share of the time, so that a node that fell silent doesn't use up all of it.
 const ATTEMPT: Duration = Duration::from_millis(1_500);
-/// For so long the store surely remembers a request id.
+/// The store retains a request id for this long at up to 400 transactions a second.
 const RETRY_AGE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -129,7 +129,7 @@ impl MetaClient {
                     None
                 }
                 Ok(Response::Invalid(text)) => return Err(MetaError::Invalid(text)),
-                // The store remembers a limited number of request ids. This late, it may have evaluated the transaction again,
+                // The store retains a limited number of request ids. This late, it may have evaluated the retry again,
                 // and the comparisons may have failed because of the first attempt.
                 Ok(Response::Txn(outcome))
                     if !outcome.succeeded && began.elapsed() > RETRY_AGE_MAX && unknown.is_some() =>

@@ -84,7 +84,7 @@ impl Connection {
         self.round_trip.silence_limit(self.normal_silence_limit)
     }
 
-    /// When the peer was last heard, if any call waits for it.
+    /// When the last frame was received from the peer, if any call waits for it.
     pub(crate) fn heard_while_waiting(&self) -> Option<Instant> {
         let is_waiting = !self.pending.lock().calls.is_empty();
         is_waiting.then(|| *self.heard.lock())
@@ -95,7 +95,7 @@ impl Connection {
         let mut sent = self.ping_sent.lock();
         let ping =
             Message { id: PING_ID, kind: Kind::Ping as u32, deadline_ms: PING_DEADLINE_MS, ..Message::default() };
-        // A full queue is being sent, which is heard too.
+        // If the queue is full, the responses to its calls show that the peer is alive.
         if sent.is_none() && self.queue.try_send(ping).is_ok() {
             *sent = Some(Instant::now());
         }

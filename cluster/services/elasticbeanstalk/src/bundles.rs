@@ -80,7 +80,7 @@ pub async fn read(ctx: &Context, scope: &Scope, reader: &Reader, object: &Object
     let (requests, mut requested) = mpsc::unbounded_channel();
     let request_range = move |range: Range<u64>| {
         let (sender, receiver) = oneshot::channel();
-        // If nobody receives it, the check fails as the sender is dropped.
+        // Without a receiver, the sender is dropped and the check fails.
         let _ = requests.send((range, sender));
         receiver
     };
