@@ -269,10 +269,22 @@ def query_server(files: pathlib.Path, sql: str) -> tuple | None:
         os.close(folder)
 
 
-def damage_wal(is_requested: bool) -> None:
+def wait_until_recovered(all_of_them: list[Writer]) -> tuple[str, str]:
+    """Returns a pair that has acknowledged writes. Right after a fault, the description may still name a dead primary."""
+
+    def acknowledged() -> int:
+        return sum(len(writer.acknowledged) for writer in all_of_them)
+
+    def working_pair() -> tuple[str, str] | None:
+        hosts, before = wait_for("a standby", pair), acknowledged()
+        wait_for("writes go on", lambda: acknowledged() > before + 20)
+        return hosts if describe()["DBInstanceStatus"] == "available" and pair() == hosts else None
+
+    return wait_for("no failover is pending", working_pair)
+
+
+def damage_wal(primary: str, standby: str, is_requested: bool) -> None:
     """Holds up the standby's replay, zeroes a page of the WAL that it has acknowledged, and causes a failover."""
-    wait_for("no failover is pending", lambda: describe()["DBInstanceStatus"] == "available")
-    primary, standby = wait_for("a standby", pair)
     cause = "a failover is requested" if is_requested else "the primary is killed"
     print(f"  the WAL on {standby} is damaged, and {cause}", flush=True)
     files = data_directory(standby)
@@ -349,10 +361,8 @@ def run(seed: int, is_encrypted: bool) -> None:
             print(f"  {what}", flush=True)
             fault()
         if seed % 4 in (1, 2):
-            damage_wal(is_requested=seed % 4 == 1)
-        wait_for("a standby", pair)
-        before = sum(len(writer.acknowledged) for writer in all_of_them)
-        wait_for("writes go on", lambda: sum(len(writer.acknowledged) for writer in all_of_them) > before + 20)
+            damage_wal(*wait_until_recovered(all_of_them), is_requested=seed % 4 == 1)
+        wait_until_recovered(all_of_them)
     acknowledged, missing = lost(all_of_them)
     print(f"seed {seed}{', encrypted' if is_encrypted else ''}: {acknowledged} commits acknowledged, {missing} lost", flush=True)
     if missing or not acknowledged:
@@ -375,7 +385,7 @@ def find_out_a_standby_in_name_only() -> None:
         breakwater("chaos", "start", primary)
         wait_for("a standby", pair)
     acknowledged, missing = lost(all_of_them)
-    print(f"a standby in name only: {acknowledged} commits acknowledged, {missing} lost", flush=True)
+    print(f"a standby in name only: {acknowledged} commits acknowledged, {missing} lost, as this check intends", flush=True)
     if not missing:
         raise SystemExit("a standby that is synchronous in name only isn't found out")
 
