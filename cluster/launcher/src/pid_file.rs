@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use std::ffi::OsStr;
 use std::fs;
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -43,11 +44,19 @@ pub fn lock_unless_running(file: &Path) -> Result<Option<fs::File>> {
 }
 
 /// Builds a command to pass to [`start`].
+///
+/// The program gets a session of its own. Linux may share processors among sessions first (autogroups), and a whole region
+/// in one session would get as much time as one busy process in another.
 pub fn command(program: &OsStr) -> Command {
     let mut command = Command::new("/bin/sh");
     command.arg("-c").arg(EXEC_AFTER_LINE).arg(program).stdin(Stdio::piped());
     // Otherwise the allocator touches two huge pages before `main` can disable them, which is 4 MB for each host.
     command.env("MIMALLOC_ALLOW_THP", "0");
+    // SAFETY: setsid is async-signal-safe, and the closure doesn't allocate.
+    #[allow(unsafe_code)]
+    unsafe {
+        command.pre_exec(|| Ok(rustix::process::setsid().map(drop)?));
+    }
     command
 }
 
@@ -108,6 +117,8 @@ mod tests {
         wait_for(|| output.exists());
         let pid = running(&file).unwrap();
         assert_eq!(fs::read_to_string(&output).unwrap().trim(), pid.to_string());
+        let session = stat(pid).unwrap().swap_remove(3);
+        assert_eq!(session, pid.to_string());
         Command::new("kill").arg(pid.to_string()).status().unwrap();
         wait_for(|| running(&file).is_none());
 

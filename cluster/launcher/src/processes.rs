@@ -17,7 +17,6 @@ use rustix::process::{Pid, Signal};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -325,7 +324,7 @@ impl Driver for Processes {
         OWN_VARIABLES.into_iter().chain(admin_key::VARIABLES).for_each(|name| {
             command.env_remove(name);
         });
-        command.arg("--config").arg(dir.join("agent.toml")).stdout(log.try_clone()?).stderr(log).process_group(0);
+        command.arg("--config").arg(dir.join("agent.toml")).stdout(log.try_clone()?).stderr(log);
         let build = self.build(host);
         pid_file::start(command, &self.run_dir(host).join(AGENT_PID))
             .with_context(|| format!("starting the agent of {}", host.name))?;

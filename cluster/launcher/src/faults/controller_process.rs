@@ -8,7 +8,6 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -55,7 +54,7 @@ pub fn start(region: &Region) -> Result<()> {
     for variable in admin_key::VARIABLES {
         command.env_remove(variable);
     }
-    command.stdout(log.try_clone()?).stderr(log).current_dir("/").process_group(0);
+    command.stdout(log.try_clone()?).stderr(log).current_dir("/");
     pid_file::start(command, &pid_path(region))
 }
 
