@@ -113,7 +113,8 @@ impl MetaClient {
             if is_counted {
                 request::begin_write();
             }
-            let attempt = (request::extend(deadline) + grace).min(Instant::now() + ATTEMPT);
+            // The transport adds the grace to each attempt.
+            let attempt = request::extend(deadline).min(Instant::now() + ATTEMPT);
             let asked = self.ask(&node, request, attempt).await;
             let hint = match asked {
                 Ok(Response::NotLeader { leader }) => {
