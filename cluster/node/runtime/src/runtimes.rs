@@ -9,7 +9,8 @@ use std::io;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::task::{AbortHandle, JoinError, JoinHandle};
+use tokio::task::{JoinError, JoinHandle};
+use tokio_util::task::AbortOnDropHandle;
 
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -67,15 +68,5 @@ pub fn spawn_worker<F: Future<Output: Send> + Send + 'static>(task: F) -> JoinHa
 
 /// Like [`spawn_worker`], but the task is cancelled when its caller stops waiting.
 pub async fn run_on_workers<F: Future<Output: Send> + Send + 'static>(task: F) -> Result<F::Output, JoinError> {
-    struct AbortOnDrop(AbortHandle);
-
-    impl Drop for AbortOnDrop {
-        fn drop(&mut self) {
-            self.0.abort();
-        }
-    }
-
-    let task = spawn_worker(task);
-    let _abort = AbortOnDrop(task.abort_handle());
-    task.await
+    AbortOnDropHandle::new(spawn_worker(task)).await
 }
