@@ -244,6 +244,18 @@ async fn fetch(worker: &Worker, reference: &str) -> Result<String, AwsError> {
     }
 }
 
+/// A target of `tests/fuzz`, for a secret, a newline and a text. Resolving the concealed text gives the text again.
+pub fn fuzz_dynamic_reference(data: &[u8]) {
+    let input = String::from_utf8_lossy(data);
+    let Some((secret, text)) = input.split_once('\n') else { return };
+    let (reference, mut concealed) = ("secretsmanager:name", text.to_owned());
+    conceal(&Resolved::from([(reference.to_owned(), secret.to_owned())]), &mut concealed);
+    if !text.contains(BEGIN) {
+        assert_eq!(has_secret(&concealed), concealed != text);
+        assert_eq!(concealed.replace(&[BEGIN, reference, END].concat(), secret), text);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -57,6 +57,7 @@ mod validation;
 mod worker;
 
 pub use context::Context;
+pub use dynamic_references::fuzz_dynamic_reference;
 pub use signals::{InstanceRequests, Sender};
 pub use stack_policies::fuzz_stack_policy;
 pub use start::start;

@@ -189,6 +189,24 @@ setting!(DeleteBucketCors, Access::Write, "PutBucketCORS", |it| {
     remove_setting(it.ctx, it.call, it.bucket, SETTING).await
 });
 
+/// A target of `tests/fuzz`, for rules, an origin, a method and requested headers. No response allows another origin.
+pub fn fuzz_cors(data: &[u8]) {
+    let Ok((rules, origin, method, names)) = serde_json::from_slice::<(Vec<Rule>, String, String, String)>(data) else {
+        return;
+    };
+    let (Ok(origin), Ok(names)) = (origin.parse(), names.parse()) else { return };
+    let headers = HeaderMap::from_iter([(header::ORIGIN, origin), (header::ACCESS_CONTROL_REQUEST_HEADERS, names)]);
+    let configuration = Configuration { rules: rules.into_iter().filter(|rule| rule.validate().is_ok()).collect() };
+    let Some(request) = CorsRequest::read(&headers, &method) else { return };
+    let Some(rule) = configuration.rule(&request) else { return };
+    let mut response = empty_response(StatusCode::OK);
+    rule.add_headers(&request, &mut response);
+    let allowed = response.headers().get(header::ACCESS_CONTROL_ALLOW_ORIGIN);
+    let has_credentials = response.headers().contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
+    assert!(allowed.is_none_or(|allowed| allowed == request.origin || allowed == "*" && !has_credentials));
+    assert!(METHODS.contains(&request.method));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

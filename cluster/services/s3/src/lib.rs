@@ -42,11 +42,13 @@ mod website;
 pub use account::control_service;
 pub use contents::fuzz_range;
 pub use context::Context;
+pub use cors::fuzz_cors;
 pub use delivery::{File, PlannedDelivery, Sender};
 pub use lifecycle::fuzz_lifecycle;
 pub use post::fuzz;
 pub use start::{start, web_handler};
 pub use versions::Plan;
+pub use website::fuzz_website;
 
 use breakwater_aws::audit::{DataCall, Pending};
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};

@@ -26,6 +26,7 @@ mod windows;
 
 pub use context::Context;
 pub use parameters::put::must_match;
+pub use patching::fuzz_patch_rules;
 pub use start::{Parts, start};
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

@@ -1,9 +1,10 @@
-//! PutBucketWebsite, GetBucketWebsite and DeleteBucketWebsite.
+//! A website's configuration and its routing rules: PutBucketWebsite, GetBucketWebsite and DeleteBucketWebsite.
 
 use crate::errors::{invalid_request, malformed_xml};
 use crate::prelude::*;
 use crate::settings::{not_set, remove_setting, setting, store_setting};
-use crate::web::bad_argument;
+use crate::web::{bad_argument, encode_path};
+use http::StatusCode;
 use http::uri::Authority;
 use serde::Serialize;
 
@@ -70,6 +71,20 @@ pub struct Redirect {
 }
 
 impl Redirect {
+    /// `prefix` is the part of the key that the redirect's rule has matched.
+    pub fn path(&self, key: &str, prefix: &str) -> String {
+        // A replacement is part of a URL, such as `#!/` for an application that routes by the fragment.
+        let literal = |text: &str| -> String {
+            let encode = |c: char| if c.is_ascii_graphic() { c.to_string() } else { encode_path(&c.to_string()) };
+            text.chars().map(encode).collect()
+        };
+        match (&self.replace_key_with, &self.replace_key_prefix_with) {
+            (Some(replacement), _) => literal(replacement),
+            (None, Some(replacement)) => literal(replacement) + &encode_path(&key[prefix.len()..]),
+            (None, None) => encode_path(key),
+        }
+    }
+
     fn validate(&self) -> Result<(), AwsError> {
         // As at AWS, a path may follow the host.
         let is_host = |host: &String| {
@@ -113,6 +128,17 @@ impl Configuration {
         let text =
             bucket.settings.get(SETTING).ok_or_else(|| not_set("NoSuchWebsiteConfiguration", message, bucket))?;
         serde_json::from_str(text).map_err(AwsError::internal)
+    }
+
+    /// The redirect and the prefix of the first rule for this key and error. Without an error, only rules that name none apply.
+    pub fn route(&self, key: &str, error: Option<StatusCode>) -> Option<(&Redirect, &str)> {
+        self.routing_rules.iter().flatten().find_map(|rule| {
+            let condition = rule.condition.as_ref();
+            let prefix = condition.and_then(|condition| condition.key_prefix_equals.as_deref()).unwrap_or_default();
+            let code = condition.and_then(|condition| condition.http_error_code_returned_equals.as_deref());
+            let applies = key.starts_with(prefix) && code == error.as_ref().map(StatusCode::as_str);
+            applies.then_some((&rule.redirect, prefix))
+        })
     }
 
     fn validate(&self) -> Result<(), AwsError> {
@@ -167,3 +193,17 @@ setting!(GetBucketWebsite, Access::Read, "GetBucketWebsite", |it| Ok(json!(Confi
 setting!(DeleteBucketWebsite, Access::Write, "DeleteBucketWebsite", |it| {
     remove_setting(it.ctx, it.call, it.bucket, SETTING).await
 });
+
+/// A target of `tests/fuzz`, for a configuration and a key. Every redirect has a status, and a location that fits a header.
+pub fn fuzz_website(data: &[u8]) {
+    let Ok((configuration, key)) = serde_json::from_slice::<(Configuration, String)>(data) else { return };
+    if configuration.validate().is_err() {
+        return;
+    }
+    let routed = [None, Some(StatusCode::NOT_FOUND)].into_iter().filter_map(|error| configuration.route(&key, error));
+    for (redirect, prefix) in routed.chain(configuration.redirect_all_requests_to.iter().map(|all| (all, ""))) {
+        assert!(redirect.path(&key, prefix).bytes().all(|byte| byte.is_ascii_graphic()));
+        assert!(redirect.host_name.iter().all(|host| http::HeaderValue::from_str(host).is_ok()));
+        assert!(redirect.http_redirect_code.iter().all(|code| code.parse::<StatusCode>().unwrap().is_redirection()));
+    }
+}

@@ -4,7 +4,7 @@
 
 mod configuration;
 
-pub use configuration::{DeleteBucketWebsite, GetBucketWebsite, PutBucketWebsite};
+pub use configuration::{DeleteBucketWebsite, GetBucketWebsite, PutBucketWebsite, fuzz_website};
 
 use crate::errors::{denied, no_key};
 use crate::prelude::*;
@@ -57,18 +57,8 @@ struct Visit<'a> {
 }
 
 impl Visit<'_> {
-    /// `prefix` is the part of the key that the redirect's rule has matched.
     fn follow(&self, target: &Redirect, prefix: &str) -> HttpResponse {
-        // A replacement is part of a URL, such as `#!/` for an application that routes by the fragment.
-        let literal = |text: &str| -> String {
-            let encode = |c: char| if c.is_ascii_graphic() { c.to_string() } else { encode_path(&c.to_string()) };
-            text.chars().map(encode).collect()
-        };
-        let path = match (&target.replace_key_with, &target.replace_key_prefix_with) {
-            (Some(key), _) => literal(key),
-            (None, Some(replacement)) => literal(replacement) + &encode_path(&self.key[prefix.len()..]),
-            (None, None) => encode_path(&self.key),
-        };
+        let path = target.path(&self.key, prefix);
         let scheme = target.protocol.as_deref().unwrap_or(self.exchange.scheme());
         let host = target.host_name.as_deref().unwrap_or(self.exchange.host());
         let query = self.exchange.parts.uri.query().filter(|_| !path.contains('?'));
@@ -77,15 +67,8 @@ impl Visit<'_> {
         redirect(status.unwrap_or(StatusCode::MOVED_PERMANENTLY), &format!("{scheme}://{host}/{path}{query}"))
     }
 
-    /// Applies the first routing rule for the key and this error. Without an error, only rules that name none apply.
     fn route(&self, error: Option<StatusCode>) -> Option<HttpResponse> {
-        self.configuration.routing_rules.iter().flatten().find_map(|rule| {
-            let condition = rule.condition.as_ref();
-            let prefix = condition.and_then(|condition| condition.key_prefix_equals.as_deref()).unwrap_or_default();
-            let code = condition.and_then(|condition| condition.http_error_code_returned_equals.as_deref());
-            let applies = self.key.starts_with(prefix) && code == error.as_ref().map(StatusCode::as_str);
-            applies.then(|| self.follow(&rule.redirect, prefix))
-        })
+        self.configuration.route(&self.key, error).map(|(target, prefix)| self.follow(target, prefix))
     }
 
     /// `headers` are those of the client's headers that apply to this object.

@@ -1,10 +1,11 @@
 //! CreatePatchBaseline, GetPatchBaseline, UpdatePatchBaseline, DeletePatchBaseline, DescribePatchBaselines.
 
 use super::record::{Baseline, Definition, KIND, PatchFilter, Registrations, Rule, Source};
-use super::rules::FILTER_KEYS;
+use super::rules::{FILTER_KEYS, PatchState, Rules};
 use super::{DEBIAN, ListRequest, WINDOWS, predefined};
 use crate::inventory::compliance::{Severity, Status};
 use crate::prelude::*;
+use breakwater_commands_contract::patches::{Condition, PackageVersion, ScannedPackage};
 use breakwater_resources::{RequestTags, Versioned, name_in};
 use sha2::{Digest, Sha256};
 use time::macros::format_description;
@@ -175,6 +176,29 @@ fn describe(baseline: &Baseline) -> Value {
         "CreatedDate": seconds(baseline.created_unix_ms),
         "ModifiedDate": seconds(baseline.modified_unix_ms),
     })
+}
+
+/// A target of `tests/fuzz`, for a request and a package's name and section. No rule approves a rejected package.
+pub fn fuzz_patch_rules(data: &[u8]) {
+    let Ok((request, name, section)) = serde_json::from_slice::<(WriteRequest, String, String)>(data) else { return };
+    let Ok(definition) = request.apply(Definition::default(), DEBIAN) else { return };
+    let is_rejected = definition.rejected.contains(&name);
+    let version = |is_security| PackageVersion {
+        version: "1".into(),
+        section: section.clone(),
+        priority: "optional".into(),
+        is_security,
+    };
+    let package = ScannedPackage {
+        name,
+        architecture: "all".into(),
+        installed: version(false),
+        installed_unix_ms: 0,
+        update: Some(version(true)),
+        condition: Condition::Installed,
+    };
+    let state = Rules { definition, product: "Debian12".into() }.evaluate(&package).state;
+    assert!(!is_rejected || matches!(state, PatchState::InstalledOther | PatchState::InstalledRejected));
 }
 
 fn require_own(baseline: &Baseline) -> Result<(), AwsError> {

@@ -11,6 +11,7 @@ mod reports;
 mod rules;
 mod states;
 
+pub use baselines::fuzz_patch_rules;
 pub use record::Baseline;
 pub use reports::respond;
 
