@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from botocore.exceptions import ClientError
 from calls import outcome
-from database_hosts import HOSTS
+from database_hosts import HOSTS, host_in, killed
 from databases import PASSWORD, SOON, ask, ask_again, available, create, delete, describe, has_standby, zones
 from ec2_lab import long_only
 from identities import ONCE, allow, name
@@ -117,6 +117,24 @@ def test_a_restore_to_a_point_in_time_inherits_the_key(session, rds, kms, kms_ke
     assert description["KmsKeyId"] == kms_key and description["DbiResourceId"] in granted(kms, kms_key)
     assert len(mounts(description["DbiResourceId"])) == 1
     rds.delete_db_instance(DBInstanceIdentifier=restored, SkipFinalSnapshot=True)
+
+
+def test_a_table_whose_file_lost_its_header_keeps_its_rows(session, rds):
+    instance = create(rds, StorageEncrypted=True)
+    try:
+        description = describe(rds, instance)
+        resource_id, zone = description["DbiResourceId"], description["AvailabilityZone"]
+        ask(session, rds, instance, "CREATE TABLE small AS SELECT generate_series(1, 100) AS n")
+        [(path,)] = ask(session, rds, instance, "SELECT pg_relation_filepath('small')")
+        ask(session, rds, instance, "CHECKPOINT")
+        with killed(zone):
+            wait_for("the mount is gone", lambda: not mounts(resource_id))
+            [stored] = (HOSTS / host_in(zone) / "data" / resource_id).rglob(path)
+            with stored.open("r+b") as file:
+                file.write(bytes(512))
+        assert ask_again(session, rds, instance, "SELECT count(*) FROM small") == [(100,)]
+    finally:
+        delete(rds, instance)
 
 
 def test_a_disabled_key_stops_the_instance_until_it_is_enabled(session, rds, kms, kms_key, instance):
