@@ -78,6 +78,20 @@ def test_a_write_that_commits_after_the_deadline_is_reported_as_done(region):
     pytest.fail("no request met the stalled disks")
 
 
+def test_a_killed_host_does_not_blame_the_record_that_it_was_working_on(region):
+    """After two such crashes, the stack would be set aside for an hour."""
+    stacks, leader = region.patient_client("cloudformation", 5), region.meta_leader()
+    region.arm("task.stack=delay:3000@1")
+    stacks.create_stack(StackName="interrupted", TemplateBody=json.dumps({"Resources": {"Topic": {"Type": "AWS::SNS::Topic"}}}))
+    wait_for("the work has begun", lambda: b"/interrupted" in (region.folder(leader) / "run/running-tasks").read_bytes())
+    region.chaos("kill", leader)
+    region.chaos("start", leader)
+    region.wait_whole()
+    region.arm("")
+    stacks.get_waiter("stack_create_complete").wait(StackName="interrupted", WaiterConfig={"Delay": 1, "MaxAttempts": 120})
+    assert "crashed or timed out on this record" not in (region.folder(leader) / "log/control-node.log").read_text()
+
+
 @pytest.mark.parametrize("round_trip_ms", [260, pytest.param(1000, marks=long_only)])
 def test_restarted_leaders_are_replaced_over_a_slow_network(region, round_trip_ms):
     dynamodb = region.patient_client("dynamodb")

@@ -26,6 +26,8 @@ const NODE_PID: &str = "node.pid";
 const NOTE: &str = "ended";
 /// Identifies the agent's process and the program files that it was started with.
 const BUILD: &str = "build";
+/// Names the records that a control node is working on. If it outlasted a kill, the node would blame them for a crash.
+const CRASH_MARKERS: &str = "running-tasks";
 
 /// The kernel writes back the instances' file systems before the holder is gone.
 const SANDBOX_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -145,6 +147,10 @@ impl Processes {
         let holders = holders();
         holders.iter().try_for_each(|pid| send(*pid, Signal::KILL))?;
         killed?;
+        for host in hosts {
+            // Only control nodes have the file.
+            let _ = fs::remove_file(self.run_dir(host).join(CRASH_MARKERS));
+        }
         if !wait_gone(&holders, SANDBOX_EXIT_TIMEOUT) {
             let names = hosts.iter().filter(|host| self.has_sandbox(host)).map(|host| host.name.as_str());
             bail!("the instances of {} could not be killed", names.collect::<Vec<_>>().join(", "));
