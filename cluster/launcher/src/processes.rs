@@ -147,9 +147,12 @@ impl Processes {
         let holders = holders();
         holders.iter().try_for_each(|pid| send(*pid, Signal::KILL))?;
         killed?;
-        for host in hosts {
-            // Only control nodes have the file.
-            let _ = fs::remove_file(self.run_dir(host).join(CRASH_MARKERS));
+        for file in hosts.iter().map(|host| self.run_dir(host).join(CRASH_MARKERS)) {
+            match fs::remove_file(&file) {
+                // Only control nodes have the file.
+                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+                removed => removed.with_context(|| format!("failed to remove {}", file.display()))?,
+            }
         }
         if !wait_gone(&holders, SANDBOX_EXIT_TIMEOUT) {
             let names = hosts.iter().filter(|host| self.has_sandbox(host)).map(|host| host.name.as_str());

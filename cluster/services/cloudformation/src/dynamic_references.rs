@@ -82,7 +82,7 @@ impl Worker {
     pub async fn resolve_plain(&self, text: String) -> Result<String, AwsError> {
         let mut value = Value::from(text.as_str());
         let resolved = self.resolve_selected(&mut value, |reference| !is_secret(reference)).await?;
-        // The result is resolved again, so a user who may write a parameter could read the stack's secrets.
+        // The result is resolved again, so permission to write a parameter would expose the stack's secrets.
         if resolved.values().any(|value| value.contains(BEGIN)) {
             return Err(invalid("A parameter that names a resource can't contain a dynamic reference."));
         }
