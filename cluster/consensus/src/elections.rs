@@ -16,6 +16,8 @@ pub(crate) struct Elections {
     /// A lease that the replica granted before its restart has ended by then.
     first_allowed: Instant,
     backoff: Mutex<Backoff>,
+    /// Until then the replica neither stands for election nor grants a pre-vote.
+    postponed_until: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -32,12 +34,20 @@ fn backoff_after(requests: u32) -> Option<Duration> {
 
 impl Elections {
     pub(crate) fn new(first_allowed: Instant) -> Self {
-        Elections { first_allowed, backoff: Mutex::default() }
+        Elections { first_allowed, backoff: Mutex::default(), postponed_until: Mutex::default() }
     }
 
     pub(crate) fn is_allowed(&self) -> bool {
         let now = Instant::now();
-        now >= self.first_allowed && self.backoff.lock().until.is_none_or(|until| now >= until)
+        now >= self.first_allowed && !self.is_postponed() && self.backoff.lock().until.is_none_or(|until| now >= until)
+    }
+
+    pub(crate) fn postpone(&self, by: Duration) {
+        *self.postponed_until.lock() = Some(Instant::now() + by);
+    }
+
+    pub(crate) fn is_postponed(&self) -> bool {
+        self.postponed_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     pub(crate) fn record_pre_vote(&self) {

@@ -4,7 +4,7 @@ use crate::elections::Elections;
 use crate::keys::KeyPrefix;
 use crate::log::GroupLog;
 use crate::machine::State;
-use crate::network::{Request, decode, encode, encode_request};
+use crate::network::{Request, encode};
 use crate::repair::{self, Seen, Step};
 use crate::types::{Command, LeaderId, Member, Raft, TypeConfig};
 use crate::upload::RateLimit;
@@ -390,43 +390,6 @@ impl Group {
         }
     }
 
-    /// Somebody wants something: a resting group wakes.
-    pub fn touch(&self) {
-        self.touched_ms.store(self.born.elapsed().as_millis() as u64, Ordering::Relaxed);
-        if self.resting.load(Ordering::Relaxed) {
-            self.wake();
-        }
-    }
-
-    pub fn is_awake(&self) -> bool {
-        !self.resting.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn idle(&self) -> Duration {
-        self.born.elapsed().saturating_sub(Duration::from_millis(self.touched_ms.load(Ordering::Relaxed)))
-    }
-
-    pub(crate) fn wake(&self) {
-        let mut under = self.rests_under.lock();
-        *under = None;
-        if self.resting.swap(false, Ordering::SeqCst) {
-            tracing::debug!(group = %self.id, "wakes");
-            self.raft.runtime_config().tick(true);
-            self.woken.notify_one();
-        }
-    }
-
-    pub(crate) fn rest(&self) {
-        // Asked first: who looks at the state may be waiting for this lock.
-        let leader = self.leader().leader;
-        let mut under = self.rests_under.lock();
-        *under = leader;
-        if !self.resting.swap(true, Ordering::SeqCst) {
-            tracing::debug!(group = %self.id, "rests");
-            self.raft.runtime_config().tick(false);
-        }
-    }
-
     fn member_statuses(&self) -> Vec<MemberStatus> {
         let seen = self.seen().filter(|_| self.is_awake());
         let voters = self.voters();
@@ -642,7 +605,8 @@ impl Group {
         match request {
             Request::Append(append) => {
                 if !append.entries.is_empty() {
-                    self.touch();
+                    self.record_use();
+                    self.resume();
                 }
                 let answer = self.raft.append_entries(append).await;
                 if matches!(&answer, Ok(answer) if !matches!(answer, AppendEntriesResponse::HigherVote(_))) {
@@ -661,13 +625,21 @@ impl Group {
             }
             Request::PreVote(vote) => {
                 self.wake();
-                shaped(self.raft.pre_vote(vote).await)
+                match self.elections.is_postponed() {
+                    true => Err("the leader is waking".to_owned()),
+                    false => shaped(self.raft.pre_vote(vote).await),
+                }
             }
             Request::TransferLeader(transfer) => {
                 self.wake();
                 shaped(self.raft.handle_transfer_leader(transfer).await)
             }
             Request::HasFastQuorum => encode(&self.has_fast_quorum().await),
+            Request::Wake => {
+                self.record_use();
+                self.resume();
+                encode(&())
+            }
             Request::Rest { term, last_index } => {
                 let have = self.raft.metrics().borrow_watched().last_log_index;
                 let agreed = self.leader().term == term && !self.is_leader() && have == Some(last_index);
@@ -675,38 +647,6 @@ impl Group {
                     self.rest();
                 }
                 encode(&agreed)
-            }
-        }
-    }
-
-    /// Asks the followers to rest, then rests. Only a leader with nothing outstanding does.
-    pub(crate) async fn try_rest(&self) {
-        let me = self.transport.name().clone();
-        let (term, last, settled) = {
-            let receiver = self.raft.metrics();
-            let metrics = receiver.borrow_watched();
-            let last = metrics.last_log_index;
-            let applied = metrics.last_applied.as_ref().map(|id| id.index);
-            let replicated = metrics
-                .replication
-                .as_ref()
-                .is_some_and(|r| r.values().all(|matched| matched.as_ref().map(|id| id.index) == last));
-            (metrics.current_term, last, applied == last && replicated && metrics.state == ServerState::Leader)
-        };
-        let Some(last_index) = last.filter(|_| settled) else { return };
-        self.rest();
-        let deadline = Instant::now() + Duration::from_millis(500);
-        for (to, member) in self.member_ids().into_iter().filter(|(_, name)| *name != me) {
-            let kind = Kind::Raft;
-            let Ok(payload) = encode_request(to, Request::Rest { term, last_index }) else {
-                return self.wake();
-            };
-            let answer = self.transport.call(&member, kind, self.id.0, payload, deadline).await;
-            let agreed = answer.ok().and_then(|bytes| decode::<bool>(&bytes).ok()).unwrap_or(false);
-            if !agreed {
-                // Somebody is away or disagrees: a follower that ticks would start an election.
-                self.wake();
-                return;
             }
         }
     }

@@ -43,6 +43,8 @@ pub(crate) enum Request {
     },
     /// Whether the replica would be a faster leader. Builds before format 9 can't read it, which counts as no.
     HasFastQuorum,
+    /// A follower of a resting group has woken and needs heartbeats. Builds before format 9 can't read it.
+    Wake,
 }
 
 /// A node that lost its disk comes back under its old name and a new id: what was meant for the old one must not be

@@ -4,17 +4,125 @@
 //! them doesn't agree, it goes on. A resting group has no lease of its own: the node does. Every node asks its peers
 //! for a sign of life, and when one falls silent, the groups that it leads wake and elect. Entries, votes and
 //! requests wake a group too; heartbeats don't.
+//!
+//! Raft's own lease has long ended when a group wakes. So a replica whose leader's node is alive wakes that leader, and
+//! takes no part in an election until its heartbeat has had time to arrive.
 
-use crate::group::STALLED;
+use crate::group::{Group, STALLED};
 use crate::groups::Groups;
-use breakwater_runtime::slowdown;
+use crate::network::{Request, decode, encode_request};
+use breakwater_runtime::{slowdown, spawn_priority};
 use breakwater_transport::Kind;
 use breakwater_types::{GroupId, NodeName};
 use bytes::Bytes;
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
+
+impl Group {
+    /// Somebody wants something: a resting group wakes.
+    pub fn touch(&self) {
+        self.record_use();
+        if !self.is_awake() {
+            self.wake();
+        }
+    }
+
+    pub fn is_awake(&self) -> bool {
+        !self.resting.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn record_use(&self) {
+        self.touched_ms.store(self.born.elapsed().as_millis() as u64, Ordering::Relaxed);
+    }
+
+    fn idle(&self) -> Duration {
+        self.born.elapsed().saturating_sub(Duration::from_millis(self.touched_ms.load(Ordering::Relaxed)))
+    }
+
+    /// Wakes this replica and its leader.
+    pub(crate) fn wake(&self) {
+        let Some(leader) = self.resume().filter(|leader| leader != self.transport.name()) else { return };
+        let Some((to, _)) = self.member_ids().into_iter().find(|(_, name)| *name == leader) else { return };
+        let Ok(payload) = encode_request(to, Request::Wake) else { return };
+        let (transport, group) = (self.transport.clone(), self.id.0);
+        let deadline = Instant::now() + slowdown::stretch(self.read_wait);
+        spawn_priority(async move {
+            // If this fails, the replica's first pre-vote wakes the leader.
+            let _ = transport.call(&leader, Kind::Raft, group, payload, deadline).await;
+        });
+    }
+
+    /// Wakes this replica alone. Returns the leader that it rested under, if that one's node is alive.
+    pub(crate) fn resume(&self) -> Option<NodeName> {
+        let mut under = self.rests_under.lock();
+        let leader = under.take();
+        if !self.resting.swap(false, Ordering::SeqCst) {
+            return None;
+        }
+        tracing::debug!(group = %self.id, "wakes");
+        let lease = slowdown::stretch(self.read_wait);
+        let is_alive = |node: &NodeName| {
+            self.transport.is_connected(node)
+                && self.transport.heard(node).borrow().is_some_and(|at| at.elapsed() < lease)
+        };
+        let leader = leader.filter(|leader| leader == self.transport.name() || is_alive(leader));
+        if leader.is_some() {
+            self.elections.postpone(lease);
+            self.apply_election_backoff();
+        }
+        self.raft.runtime_config().tick(true);
+        self.woken.notify_one();
+        leader
+    }
+
+    pub(crate) fn rest(&self) {
+        // Asked first: who looks at the state may be waiting for this lock.
+        let leader = self.leader().leader;
+        let mut under = self.rests_under.lock();
+        *under = leader;
+        if !self.resting.swap(true, Ordering::SeqCst) {
+            tracing::debug!(group = %self.id, "rests");
+            self.raft.runtime_config().tick(false);
+        }
+    }
+
+    /// Asks the followers to rest, then rests. Only a leader with nothing outstanding does.
+    async fn try_rest(&self) {
+        let me = self.transport.name().clone();
+        let (term, last, settled) = {
+            let receiver = self.raft.metrics();
+            let metrics = receiver.borrow_watched();
+            let last = metrics.last_log_index;
+            let applied = metrics.last_applied.as_ref().map(|id| id.index);
+            let replicated = metrics
+                .replication
+                .as_ref()
+                .is_some_and(|r| r.values().all(|matched| matched.as_ref().map(|id| id.index) == last));
+            (metrics.current_term, last, applied == last && replicated && metrics.state == ServerState::Leader)
+        };
+        let Some(last_index) = last.filter(|_| settled) else { return };
+        self.rest();
+        let deadline = Instant::now() + Duration::from_millis(500);
+        for (to, member) in self.member_ids().into_iter().filter(|(_, name)| *name != me) {
+            let kind = Kind::Raft;
+            let Ok(payload) = encode_request(to, Request::Rest { term, last_index }) else {
+                return self.wake();
+            };
+            let answer = self.transport.call(&member, kind, self.id.0, payload, deadline).await;
+            let agreed = answer.ok().and_then(|bytes| decode::<bool>(&bytes).ok()).unwrap_or(false);
+            if !agreed {
+                // Somebody is away or disagrees: a follower that ticks would start an election.
+                self.wake();
+                return;
+            }
+        }
+    }
+}
 
 impl Groups {
     /// Runs until the groups are dropped.
@@ -38,8 +146,7 @@ impl Groups {
     fn rest_idle(self: &Arc<Self>) {
         let after = Duration::from_millis(self.settings.rest_after_ms);
         for group in self.all() {
-            let resting = group.resting.load(std::sync::atomic::Ordering::Relaxed);
-            if !resting && group.idle() > after && group.is_leader() {
+            if group.is_awake() && group.idle() > after && group.is_leader() {
                 tokio::spawn(async move { group.try_rest().await });
             }
         }
