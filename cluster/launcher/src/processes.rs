@@ -12,6 +12,7 @@ use crate::pid_file::{running, started, stat};
 use crate::region::{Condition, Driver, create_folder, write_private};
 use crate::{admin_key, pid_file, programs, sandbox};
 use anyhow::{Context, Result, bail};
+use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_types::NodeKind;
 use rustix::process::{Pid, Signal};
 use std::fs;
@@ -26,8 +27,6 @@ const NODE_PID: &str = "node.pid";
 const NOTE: &str = "ended";
 /// Identifies the agent's process and the program files that it was started with.
 const BUILD: &str = "build";
-/// Names the records that a control node is working on. If it outlasted a kill, the node would blame them for a crash.
-const CRASH_MARKERS: &str = "running-tasks";
 
 /// The kernel writes back the instances' file systems before the holder is gone.
 const SANDBOX_EXIT_TIMEOUT: Duration = Duration::from_secs(60);

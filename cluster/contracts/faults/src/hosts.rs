@@ -9,6 +9,9 @@ use std::sync::Arc;
 /// The admin action of control nodes that takes a [`Poll`] and returns a [`PollResponse`].
 pub const POLL_PATH: &str = "/faults/poll";
 pub const SLOW_MS_MAX: u64 = 10_000;
+/// The file in a control node's run folder that names the records that it is working on. A kill removes the file, or the
+/// node would blame those records for a crash.
+pub const CRASH_MARKERS: &str = "running-tasks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

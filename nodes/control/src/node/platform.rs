@@ -13,6 +13,7 @@ use breakwater_audit::{DataEvents, Spool, trails};
 use breakwater_aws::Call;
 use breakwater_aws::audit::Pending;
 use breakwater_dynamodb as dynamodb;
+use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_meta::Mirror;
 use breakwater_resources::{Leadership, Platform, Tasks, crash_guard};
 use breakwater_types::{Scope, SharedClock};
@@ -86,7 +87,7 @@ async fn start_tasks(settings: &Settings, network: &Network, stores: &Stores, cl
     let crashes = Mirror::start(meta.clone(), crash_guard::PREFIX.to_vec());
     let is_current = crashes.wait_for(meta.revision(deadline).await?, deadline).await;
     anyhow::ensure!(is_current, "the control store's contents didn't arrive");
-    let markers = settings.common.run_dir.join("running-tasks");
+    let markers = settings.common.run_dir.join(CRASH_MARKERS);
     crash_guard::start(&markers, meta.clone(), crashes, clock.clone(), stores.formats.clone())
         .context("markers of tasks")?;
     let group = stores.meta_group.clone();
