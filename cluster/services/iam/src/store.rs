@@ -32,6 +32,8 @@ pub struct Context {
 
 /// How long a change waits to be seen by this node's own guard.
 const SEEN: Duration = Duration::from_millis(500);
+/// Without a quorum, a record that the mirror lacks counts as absent after this time.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Context {
     pub fn now(&self) -> i64 {
@@ -48,6 +50,16 @@ impl Context {
 
     fn store(&self) -> Store<'_> {
         Store { meta: &self.meta, conflict }
+    }
+
+    /// If the mirror lacks a record that another node has just created, waits until it arrives.
+    #[boxed]
+    pub async fn await_created(&self, call: &Call, key: &[u8]) {
+        if self.mirror.get(key).is_none()
+            && let Ok(Some(entry)) = self.meta.get(key, call.deadline.min(Instant::now() + LOOKUP_TIMEOUT)).await
+        {
+            self.mirror.wait_for(entry.mod_revision, call.deadline).await;
+        }
     }
 
     /// Linearizable.

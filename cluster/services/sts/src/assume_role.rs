@@ -128,6 +128,9 @@ impl Operation for AssumeRole {
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
         let (serial, token) = (request.serial_number.as_deref(), request.token_code.as_deref());
         request.mfa_unix_s = mfa::verify(ctx, call, serial, token).await?;
+        if let Some(key) = request.role_arn.as_deref().and_then(target::key_of) {
+            ctx.await_created(call, &key).await;
+        }
         request.inherit(call)
     }
 

@@ -20,11 +20,16 @@ pub fn account_of(role_arn: &str) -> Option<AccountId> {
     AccountId::new(account).ok()
 }
 
+/// The key of the role's record in the control store.
+pub fn key_of(role_arn: &str) -> Option<Vec<u8>> {
+    Some(records::key(&account_of(role_arn)?, Kind::Role, role_arn.rsplit('/').next()?))
+}
+
 impl Target {
     /// As this node has heard of it.
     pub fn find(ctx: &Context, role_arn: &str) -> Option<Target> {
         let account = account_of(role_arn)?;
-        let entry = ctx.mirror.get(&records::key(&account, Kind::Role, role_arn.rsplit('/').next()?))?;
+        let entry = ctx.mirror.get(&key_of(role_arn)?)?;
         let role: Role = records::read(&entry.value).ok()?;
         (records::arn(&account, Kind::Role, &role.path, &role.name) == role_arn).then_some(Target { account, role })
     }
