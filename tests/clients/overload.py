@@ -6,27 +6,31 @@ import json
 import pathlib
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from botocore.config import Config
-from own_region import FRONT, OwnRegion
+from own_region import DYNAMODB, FRONT, OwnRegion
 
 CONTROL_NODES = [f"control-node-{zone}1" for zone in "abc"]
+DATA_NODES = [f"dynamo-node-{zone}1" for zone in "abc"]
 
 
 class SlowRegion(OwnRegion):
     def folder(self, host: str) -> pathlib.Path:
         return self.root / self.name / "hosts" / host
 
-    def arm(self, plan: str) -> None:
-        """Replaces the fault plan of every control node."""
-        for host in CONTROL_NODES:
+    def control_endpoint(self, host: str) -> str:
+        return self.front_of(host).replace(f":{DYNAMODB}", f":{FRONT}")
+
+    def arm(self, plan: str, hosts: Sequence[str] = CONTROL_NODES) -> None:
+        """Replaces the fault plans of these nodes."""
+        for host in hosts:
             connection = http.client.HTTPConnection(host)
             connection.sock = socket.socket(socket.AF_UNIX)
             with contextlib.closing(connection):
                 connection.sock.settimeout(60)
-                connection.sock.connect(str(self.folder(host) / "run/control-node.sock"))
+                connection.sock.connect(str(self.folder(host) / "run" / f"{host.rpartition('-')[0]}.sock"))
                 connection.request("POST", "/faults/arm", plan)
                 response = connection.getresponse()
                 assert response.status == 200, response.read()

@@ -217,7 +217,6 @@ def test_a_subject_may_have_100_characters(sns, topic):
 
 def test_a_malformed_entry_fails_its_batch_before_anything_is_published(sns):
     topic = sns.create_topic(Name=name("t") + ".fifo", Attributes={"FifoTopic": "true"})["TopicArn"]
-    assert "FifoThroughputScope" not in sns.get_topic_attributes(TopicArn=topic)["Attributes"]
     valid = {"Id": "a", "Message": "m", "MessageGroupId": "g", "MessageDeduplicationId": "a"}
     for changes, code in [
         ({"MessageGroupId": None}, "InvalidParameter"),
@@ -231,6 +230,7 @@ def test_a_malformed_entry_fails_its_batch_before_anything_is_published(sns):
         assert outcome(sns.publish_batch, TopicArn=topic, PublishBatchRequestEntries=[valid, invalid]) == code
     first = sns.publish(TopicArn=topic, Message="m", MessageGroupId="g", MessageDeduplicationId="other")
     assert first["SequenceNumber"] == "10000000000000000001"
+    assert "FifoThroughputScope" not in sns.get_topic_attributes(TopicArn=topic)["Attributes"]
     sns.delete_topic(TopicArn=topic)
 
 

@@ -7,12 +7,18 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
+from calls import make_table, until
 from ec2_lab import long_only
-from overload import CONTROL_NODES, SlowRegion, busy_processes
+from overload import CONTROL_NODES, DATA_NODES, SlowRegion, busy_processes
 from own_region import all_keys, create, load, retried, wait_for
+from test_streams import Reader
 
 TABLE = "orders"
 ZONES = ("az-a", "az-b", "az-c")
+
+
+def trust(principal):
+    return json.dumps({"Statement": [{"Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRole"}]})
 
 
 @pytest.fixture(scope="module")
@@ -30,14 +36,14 @@ def started():
 def region(started):
     started.wait_whole()
     yield started
-    started.arm("")
+    started.arm("", CONTROL_NODES + DATA_NODES)
     started.run("chaos", "clear")
 
 
 def test_busy_loops_in_handlers_cost_no_leader_and_are_named(region):
     before = wait_for("a leader", region.leadership)
     region.arm("front.operation=spin@1")
-    addresses = [region.front_of(host).replace(":8000", ":4566") for host in CONTROL_NODES]
+    addresses = [region.control_endpoint(host) for host in CONTROL_NODES]
     # More requests than a node has workers.
     clients = [region.client("iam", address) for address in addresses * 10]
 
@@ -52,6 +58,9 @@ def test_busy_loops_in_handlers_cost_no_leader_and_are_named(region):
             assert region.leadership() == before
             retried(lambda: load(region.dynamodb(data_nodes_only=True), TABLE, ["while-stuck"]))
         finally:
+            # The followers get requests again while the leader's handlers are still stuck.
+            region.arm("", [host for host in CONTROL_NODES if host != before[0]])
+            time.sleep(2)
             region.arm("")
     retried(lambda: region.client("iam").create_user(UserName="after-the-loops"))
     region.wait_whole()
@@ -76,6 +85,52 @@ def test_a_write_that_commits_after_the_deadline_is_reported_as_done(region):
         if time.monotonic() - began > 10:
             return
     pytest.fail("no request met the stalled disks")
+
+
+def lagging_clients(region, service):
+    """IAM at the control store's leader, a service at a follower, and a function that delays the follower's next change."""
+    leader = region.meta_leader()
+    follower = next(host for host in CONTROL_NODES if host != leader)
+    iam, client = region.client("iam", region.control_endpoint(leader)), region.client(service, region.control_endpoint(follower))
+    return iam, client, lambda: region.arm("machine.before_apply=delay:2000#1", [follower])
+
+
+def test_a_lagging_node_launches_with_a_profile_that_just_got_its_role(region):
+    iam, ec2, lag = lagging_clients(region, "ec2")
+    image = ec2.describe_images(Owners=["amazon"])["Images"][0]["ImageId"]
+    iam.create_role(RoleName="fresh", AssumeRolePolicyDocument=trust({"Service": "ec2.amazonaws.com"}))
+    iam.create_instance_profile(InstanceProfileName="fresh")
+    lag()
+    iam.add_role_to_instance_profile(InstanceProfileName="fresh", RoleName="fresh")
+    (instance,) = ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, IamInstanceProfile={"Name": "fresh"})["Instances"]
+    ec2.terminate_instances(InstanceIds=[instance["InstanceId"]])
+    assert instance["IamInstanceProfile"]["Arn"].endswith("/fresh")
+
+
+def test_a_lagging_node_assumes_a_role_that_was_just_created(region):
+    iam, sts, lag = lagging_clients(region, "sts")
+    account = sts.get_caller_identity()["Account"]
+    lag()
+    role = iam.create_role(RoleName="assumed", AssumeRolePolicyDocument=trust({"AWS": account}))["Role"]
+    assert sts.assume_role(RoleArn=role["Arn"], RoleSessionName="first")["AssumedRoleUser"]["Arn"].endswith("/assumed/first")
+
+
+@pytest.mark.no_retry
+def test_a_stream_that_is_enabled_while_slow_disks_erase_a_large_table_has_every_write(region):
+    dynamodb = region.patient_client("dynamodb", 5)
+    throughput = {"ReadCapacityUnits": 20_000, "WriteCapacityUnits": 20_000}
+    table, large = make_table(dynamodb), make_table(dynamodb, BillingMode="PROVISIONED", ProvisionedThroughput=throughput)
+    region.arm("kv.before_sync=delay:200@1", DATA_NODES)
+    dynamodb.delete_table(TableName=large)
+    specification = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+    updating = dynamodb.update_table(TableName=table, StreamSpecification=specification)["TableDescription"]
+    dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 1200})
+    load(dynamodb, table, map(str, range(40)))
+    region.arm("", DATA_NODES)
+    reader, records = Reader(region.patient_client("dynamodbstreams", 5), updating["LatestStreamArn"]), []
+    until(lambda: records.extend(reader.read()) or len(records), lambda count: count == 40, 60)
+    assert updating["TableStatus"] == "UPDATING"
+    dynamodb.delete_table(TableName=table)
 
 
 def test_a_killed_host_does_not_blame_the_record_that_it_was_working_on(region):
@@ -133,11 +188,11 @@ def test_resting_tables_take_writes_beside_busy_processes(region):
 
 @long_only
 def test_a_large_stack_completes_beside_busy_processes(region):
-    trust = {"Statement": [{"Effect": "Allow", "Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"}]}
+    policy = json.loads(trust({"Service": "ec2.amazonaws.com"}))
     resources = {}
     for n in range(20):
         resources |= {
-            f"Role{n}": {"Type": "AWS::IAM::Role", "Properties": {"AssumeRolePolicyDocument": trust}},
+            f"Role{n}": {"Type": "AWS::IAM::Role", "Properties": {"AssumeRolePolicyDocument": policy}},
             f"Profile{n}": {"Type": "AWS::IAM::InstanceProfile", "Properties": {"Roles": [{"Ref": f"Role{n}"}]}},
             f"Topic{n}": {"Type": "AWS::SNS::Topic"},
             f"Bucket{n}": {"Type": "AWS::S3::Bucket"},

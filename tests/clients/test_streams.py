@@ -6,7 +6,6 @@ import uuid
 import pytest
 from botocore.exceptions import ClientError
 from calls import error_of, make_table, until
-from ec2_lab import long_only
 
 
 @pytest.fixture(scope="module")
@@ -102,21 +101,4 @@ def test_streams_are_listed_and_found_by_name(dynamodb, streams):
     with pytest.raises(ClientError) as info:
         streams.get_records(ShardIterator="x" + uuid.uuid4().hex)
     assert error_of(info)[0] == "ValidationException"
-    dynamodb.delete_table(TableName=table)
-
-
-@long_only
-@pytest.mark.no_retry
-def test_a_stream_that_is_enabled_while_a_large_table_is_erased_has_every_write(dynamodb, streams):
-    table = make_table(dynamodb)
-    throughput = {"ReadCapacityUnits": 40_000, "WriteCapacityUnits": 40_000}
-    dynamodb.delete_table(TableName=make_table(dynamodb, BillingMode="PROVISIONED", ProvisionedThroughput=throughput))
-    specification = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
-    updating = dynamodb.update_table(TableName=table, StreamSpecification=specification)["TableDescription"]
-    dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 1200})
-    for number in range(40):
-        dynamodb.put_item(TableName=table, Item={"pk": {"S": str(number)}})
-    reader, records = Reader(streams, updating["LatestStreamArn"]), []
-    until(lambda: records.extend(reader.read()), lambda _: len(records) == 40, 60)
-    assert updating["TableStatus"] == "UPDATING"
     dynamodb.delete_table(TableName=table)
