@@ -37,6 +37,8 @@ SSH_OPTIONS = (
     "GlobalKnownHostsFile=/dev/null",
     "IdentitiesOnly=yes",
     "IdentityAgent=none",
+    # The default, sntrup761, takes most of the CPU time of a connection.
+    "KexAlgorithms=curve25519-sha256",
     "LogLevel=ERROR",
     "ServerAliveInterval=10",
     "StrictHostKeyChecking=no",
