@@ -54,12 +54,14 @@ impl Context {
 
     /// If the mirror lacks a record that another node has just created, waits until it arrives.
     #[boxed]
-    pub async fn await_created(&self, call: &Call, key: &[u8]) {
+    pub async fn await_created(&self, call: &Call, key: &[u8]) -> Result<(), AwsError> {
         if self.mirror.get(key).is_none()
             && let Ok(Some(entry)) = self.meta.get(key, call.deadline.min(Instant::now() + LOOKUP_TIMEOUT)).await
+            && !self.mirror.wait_for(entry.mod_revision, call.deadline).await
         {
-            self.mirror.wait_for(entry.mod_revision, call.deadline).await;
+            return Err(AwsError::unavailable("the mirror of IAM's records is behind"));
         }
+        Ok(())
     }
 
     /// Linearizable.

@@ -129,7 +129,7 @@ impl Operation for AssumeRole {
         let (serial, token) = (request.serial_number.as_deref(), request.token_code.as_deref());
         request.mfa_unix_s = mfa::verify(ctx, call, serial, token).await?;
         if let Some(key) = request.role_arn.as_deref().and_then(target::key_of) {
-            ctx.await_created(call, &key).await;
+            ctx.await_created(call, &key).await?;
         }
         request.inherit(call)
     }
