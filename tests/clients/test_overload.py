@@ -58,7 +58,7 @@ def test_busy_loops_in_handlers_cost_no_leader_and_are_named(region):
             assert region.leadership() == before
             retried(lambda: load(region.dynamodb(data_nodes_only=True), TABLE, ["while-stuck"]))
         finally:
-            # The followers get requests again while the leader's handlers are still stuck.
+            # The followers get requests again while the leader's handlers are still stuck, for longer than an election timeout.
             region.arm("", [host for host in CONTROL_NODES if host != before[0]])
             time.sleep(2)
             region.arm("")

@@ -605,8 +605,7 @@ impl Group {
         match request {
             Request::Append(append) => {
                 if !append.entries.is_empty() {
-                    self.record_use();
-                    self.resume();
+                    self.touch_locally();
                 }
                 let answer = self.raft.append_entries(append).await;
                 if matches!(&answer, Ok(answer) if !matches!(answer, AppendEntriesResponse::HigherVote(_))) {
@@ -636,8 +635,7 @@ impl Group {
             }
             Request::HasFastQuorum => encode(&self.has_fast_quorum().await),
             Request::Wake => {
-                self.record_use();
-                self.resume();
+                self.touch_locally();
                 encode(&())
             }
             Request::Rest { term, last_index } => {

@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl Group {
-    /// Somebody wants something: a resting group wakes.
+    /// Records a request, which wakes a resting group.
     pub fn touch(&self) {
         self.record_use();
         if !self.is_awake() {
@@ -32,11 +32,19 @@ impl Group {
         }
     }
 
+    /// Like [`Group::touch`], for a message of another replica: the leader needs no waking from here.
+    pub(crate) fn touch_locally(&self) {
+        self.record_use();
+        if !self.is_awake() {
+            self.resume();
+        }
+    }
+
     pub fn is_awake(&self) -> bool {
         !self.resting.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn record_use(&self) {
+    fn record_use(&self) {
         self.touched_ms.store(self.born.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
@@ -58,7 +66,7 @@ impl Group {
     }
 
     /// Wakes this replica alone. Returns the leader that it rested under, if that one's node is alive.
-    pub(crate) fn resume(&self) -> Option<NodeName> {
+    fn resume(&self) -> Option<NodeName> {
         let mut under = self.rests_under.lock();
         let leader = under.take();
         if !self.resting.swap(false, Ordering::SeqCst) {
@@ -81,7 +89,7 @@ impl Group {
     }
 
     pub(crate) fn rest(&self) {
-        // Asked first: who looks at the state may be waiting for this lock.
+        // This is read before locking, because a reader of Raft's metrics may be waiting for the lock.
         let leader = self.leader().leader;
         let mut under = self.rests_under.lock();
         *under = leader;
@@ -91,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Asks the followers to rest, then rests. Only a leader with nothing outstanding does.
+    /// Rests if nothing is outstanding, and wakes again unless every follower agrees to rest too.
     async fn try_rest(&self) {
         let me = self.transport.name().clone();
         let (term, last, settled) = {
@@ -116,7 +124,7 @@ impl Group {
             let answer = self.transport.call(&member, kind, self.id.0, payload, deadline).await;
             let agreed = answer.ok().and_then(|bytes| decode::<bool>(&bytes).ok()).unwrap_or(false);
             if !agreed {
-                // Somebody is away or disagrees: a follower that ticks would start an election.
+                // This follower is unreachable or refused, so it still ticks and would start an election.
                 self.wake();
                 return;
             }

@@ -14,6 +14,7 @@ async fn rested() -> (Cluster, usize) {
     cluster.found(&[0, 1, 2]).await;
     cluster.put("a", b"1").await;
     wait_for_rest(&cluster).await;
+    // A resting group sends nothing, so the end of its leases has no event to wait for.
     tokio::time::sleep(Duration::from_millis(3 * cluster.settings.election_ms_max)).await;
     let leader = until("a leader", async || cluster.nodes.iter().position(|node| node.leads())).await;
     (cluster, leader)
