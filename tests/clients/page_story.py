@@ -11,11 +11,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "manual"))
 import machine
 import pages
 
-DOCS = machine.REPOSITORY / "docs"
-
 
 def commands(page: str, profile: str, endpoint: str) -> list[pages.Command]:
-    text = (DOCS / page).read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={profile}")
+    text = (machine.REPOSITORY / page).read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={profile}")
     return list(pages.commands(text.replace("http://127.0.0.1:4566", endpoint), long=True))
 
 

@@ -1,4 +1,4 @@
-"""Runs docs/beanstalk.md as it is written: the eb command deploys a Flask application with a database and a cache."""
+"""Runs the page of Elastic Beanstalk as it is written: the eb command deploys a Flask application with a database and a cache."""
 
 import os
 import subprocess
@@ -37,4 +37,4 @@ def eb(tmp_path, monkeypatch):
 @pytest.mark.no_retry
 @pytest.mark.usefixtures("eb")
 def test_the_page_works_as_written(session):
-    run_page(session, "beanstalk.md")
+    run_page(session, "docs/services/elasticbeanstalk/README.md")

@@ -336,7 +336,7 @@ def test_only_existing_members_lead_to_the_tags_of_their_group(elasticache, grou
 
 
 def test_the_programs_of_the_manual_work(session, elasticache, group, tmp_path):
-    page = (pathlib.Path(__file__).parents[2] / "docs/elasticache.md").read_text()
+    page = (pathlib.Path(__file__).parents[2] / "docs/guides/caching.md").read_text()
     first = next(block for block in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "psycopg" in block)
     (tmp_path / "country.py").write_text(first)
     rds = session.client("rds", config=ONCE)

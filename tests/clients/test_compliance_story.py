@@ -1,4 +1,4 @@
-"""Runs docs/compliance.md as it is written, and searches the disks of that region for what encrypted resources hold."""
+"""Runs docs/guides/compliance.md as it is written, and searches the disks of that region for what encrypted resources hold."""
 
 import base64
 import contextlib
@@ -15,7 +15,7 @@ import psycopg
 import pytest
 from ec2_lab import long_only
 from own_region import FRONT, OwnRegion, wait_for
-from page_story import DOCS, pages, run_commands
+from page_story import machine, pages, run_commands
 from subscribers import Subscriber, subscribe
 
 MIRROR = pathlib.Path(os.environ.get("BREAKWATER_TERRAFORM_MIRROR", "/opt/tf-plugins"))
@@ -125,6 +125,7 @@ def test_the_page_works_as_written(region, session, smtp_port, monkeypatch, tmp_
     (tmp_path / "terraformrc").write_text(mirror if MIRROR.is_dir() else "")
     monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(tmp_path / "terraformrc"))
     monkeypatch.setenv("CHECKPOINT_DISABLE", "1")
-    text = (DOCS / "compliance.md").read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={region.name}")
+    page = "docs/guides/compliance.md"
+    text = (machine.REPOSITORY / page).read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={region.name}")
     text = text.replace(":4566", f":{FRONT + region.offset}").replace("2525", str(smtp_port))
-    run_commands("compliance.md", list(pages.commands(text, long=has_terraform)))
+    run_commands(page, list(pages.commands(text, long=has_terraform)))

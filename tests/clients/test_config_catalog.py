@@ -12,7 +12,7 @@ from ec2_volumes import ZONE, temporary_account, wait_for_volume
 from identities import ONCE, allow, name, policy
 
 TIMEOUT_S = 90
-MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "config-rules.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs/reference/config-rules.md"
 TRUST = policy({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": "config.amazonaws.com"}})
 ADMIN = policy(allow("*", "*"))
 GOOD, BAD = "COMPLIANT", "NON_COMPLIANT"

@@ -207,7 +207,7 @@ def test_items_are_answered_from_memory_until_they_are_written(dynamodb, through
 
 
 def test_the_program_of_the_manual_works_with_either_endpoint(dynamodb, dax, cluster):
-    page = (pathlib.Path(__file__).parents[2] / "docs/elasticache.md").read_text()
+    page = (pathlib.Path(__file__).parents[2] / "docs/guides/caching.md").read_text()
     program = next(block for block in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "amazondax" in block)
     dynamodb.create_table(
         TableName="cities", BillingMode="PAY_PER_REQUEST", KeySchema=[{"AttributeName": "name", "KeyType": "HASH"}],

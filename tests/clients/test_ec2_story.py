@@ -1,4 +1,4 @@
-"""Runs docs/ec2.md as it is written: with the aws CLI, a web server that reads a secret by its role and queries a database.
+"""Runs docs/guides/web-server.md as it is written: a web server that reads a secret by its role and queries a database.
 
 The first test takes the region of the profile, whether that is processes or containers.
 """
@@ -15,7 +15,7 @@ from identities import name
 from own_region import free_offset
 from page_story import commands, machine, pages, run_page
 
-PAGE = "ec2.md"
+PAGE = "docs/guides/web-server.md"
 
 
 @pytest.mark.no_retry

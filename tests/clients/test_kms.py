@@ -293,7 +293,7 @@ def test_the_loss_of_a_kms_node_costs_nobody_a_call(kms, key):
 
 
 def test_an_envelope(kms, key):
-    """The example of docs/kms.md."""
+    """The example of docs/services/kms/README.md."""
     from cryptography.fernet import Fernet
 
     made = kms.generate_data_key(KeyId=key["KeyId"], KeySpec="AES_256")

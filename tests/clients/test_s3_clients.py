@@ -137,7 +137,7 @@ resource "aws_s3_bucket" "bucket" {
 
 @pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
 def test_terraforms_current_provider_manages_a_bucket_with_the_manuals_settings(session, s3, tmp_path):
-    manual = (pathlib.Path(__file__).parents[2] / "docs" / "clients.md").read_text()
+    manual = (pathlib.Path(__file__).parents[2] / "docs/start/clients.md").read_text()
     provider = re.search(r"```hcl\n(.*?)```", manual, re.DOTALL)[1]
     provider = provider.replace("http://127.0.0.1:4566", s3.meta.endpoint_url)
     bucket = name("b")

@@ -1,6 +1,6 @@
 """Reads the commands of a page of the manual, and turns them into one bash script.
 
-docs/testing.md describes the comments and markers that pages use.
+docs/development/manual.md describes the comments and markers that pages use.
 """
 
 import dataclasses
@@ -14,7 +14,12 @@ from collections.abc import Iterator
 # Blocks in these languages contain no commands. A block in any other language but Python runs in the shell.
 NOT_COMMANDS = {"hcl", "ini", "js", "json", "rust", "sql", "text", "toml", "yaml"}
 # These pages install packages or providers, which the namespace would prevent. tests/clients/page_story.py runs them.
-RUN_ELSEWHERE = ("beanstalk.md", "compliance.md", "ec2.md", "runbook.md")
+RUN_ELSEWHERE = (
+    "docs/guides/compliance.md",
+    "docs/guides/patching.md",
+    "docs/guides/web-server.md",
+    "docs/services/elasticbeanstalk/README.md",
+)
 
 BLOCK = re.compile(
     r"^(?: *<!-- *(?P<marker>not tested|tested with --long): *(?P<reason>[^\n]*?) *-->\s*\n)?"

@@ -15,15 +15,16 @@ LONG = bool(os.environ.get("BREAKWATER_LONG"))
 CONCURRENCY = int(os.environ.get("BREAKWATER_MANUAL_JOBS", "2"))
 UNTESTED_BLOCKS_MAX = 5
 
-TEXTS = {path.name: path.read_text() for path in [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]}
+PATHS = [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/**/*.md"))]
+TEXTS = {str(path.relative_to(REPOSITORY)): path.read_text() for path in PATHS}
 COMMANDS = {
     name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))
 }
 
 # Files that a page takes for the reader's own.
 READERS_FILES = {
-    "kms.md": "echo 'Dear Ann' >letter.txt",
-    "s3.md": "mkdir ~/Pictures && echo tree >~/Pictures/tree.jpg",
+    "docs/services/kms/README.md": "echo 'Dear Ann' >letter.txt",
+    "docs/services/s3/README.md": "mkdir ~/Pictures && echo tree >~/Pictures/tree.jpg",
 }
 
 

@@ -68,7 +68,7 @@ LONG_ONLY_FILES = """beanstalk_deployments beanstalk_platforms beanstalk_story r
     ssm_commands_faults ssm_sessions_faults ssm_windows_faults stack_architecture stack_faults""".split()
 # This one waits for a hundred restarts of control nodes, which takes a quarter of an hour.
 UNSHARED_FILES = ("tests/clients/test_stack_faults.py",)
-DEFAULT_PAGES = ("README.md", "docs/chaos.md")
+DEFAULT_PAGES = ("README.md", "docs/guides/chaos.md")
 SHARES = 10
 
 
@@ -127,14 +127,13 @@ def group_of(file: str) -> str:
 
 
 def pages() -> list[str]:
-    return ["README.md", *paths("docs/*.md")]
+    return ["README.md", *paths("docs/**/*.md")]
 
 
 @functools.cache
 def is_runnable(page: str) -> bool:
     """Whether tests/manual has commands to run for it."""
-    is_elsewhere = page.removeprefix("docs/") in manual.RUN_ELSEWHERE
-    return not is_elsewhere and any(manual.commands((ROOT / page).read_text(), long=True))
+    return page not in manual.RUN_ELSEWHERE and any(manual.commands((ROOT / page).read_text(), long=True))
 
 
 def long_tests() -> list[str]:

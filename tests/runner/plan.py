@@ -34,7 +34,8 @@ def start_order(job: Job) -> bool:
 
 
 def short_name(test: str) -> str:
-    return os.path.basename(test).removeprefix("test_").removesuffix(".py")
+    """A page keeps its path, because many pages have the same file name."""
+    return test if test.endswith(".md") else os.path.basename(test).removeprefix("test_").removesuffix(".py")
 
 
 def long_file_job(file: str) -> Job:
@@ -52,7 +53,7 @@ def jobs_of(part: str, tests: list[str]) -> list[Job]:
         grouped = [Job(f"clients: {group}", part, tuple(files)) for group, files in groups.items() if files]
         return [*map(long_file_job, sorted(long_files)), *grouped]
     if part == "manual":
-        pages = [f"[{short_name(page)}]" for page in tests if catalog.is_runnable(page)]
+        pages = [f"[{page}]" for page in tests if catalog.is_runnable(page)]
         return [Job(part, part, ("-k", " or ".join(["not work_as_written", *pages])))]
     if part == "units":
         return [Job(part, part, ("--workspace",))]

@@ -47,7 +47,7 @@ def references(file: str) -> set[str]:
             modules += [node.module or "", *(f"{node.module}.{alias.name}" for alias in node.names)]
     bases = (folder, *IMPORT_FOLDERS, *MORE_IMPORT_FOLDERS.get(folder, ()))
     found |= {f"{base}/{module.replace('.', '/')}.py" for module in modules for base in bases}
-    found |= {f"docs/{page}" for page in re.findall(r'([\w-]+\.md)"', read(file))}
+    found |= set(re.findall(r'"(docs/[\w/-]+\.md)"', read(file)))
     for name in set(re.findall(r'"(\w{1,40})"', read(file))):
         found.update(files_in(f"{folder}/{name}"))
     return {path for path in found if (ROOT / path).is_file()}

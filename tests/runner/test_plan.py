@@ -13,7 +13,7 @@ PARTS = plan.default_parts(is_long=False, has_docker=True)
 def contents(chosen):
     """The steps, files, pages and packages of a plan."""
     words = [word for job in chosen.jobs for text in (job.step, *job.arguments) for word in text.split()]
-    return {plan.short_name(word).removeprefix("--package=").strip("[]") for word in words}
+    return {plan.short_name(word.strip("[]")).removeprefix("--package=") for word in words}
 
 
 def after(*files, is_long=False):
@@ -35,7 +35,7 @@ def test_a_service_runs_its_tests_and_those_of_its_users():
     "cluster/services/inspector2/advisories/src/lib.rs",
 ])
 def test_shared_and_unknown_files_run_everything(file):
-    assert after("docs/fis.md", file).jobs == plan.everything(PARTS, False, 1, ["docs/fis.md"]).jobs
+    assert after("docs/start/tour.md", file).jobs == plan.everything(PARTS, False, 1, ["docs/start/tour.md"]).jobs
 
 
 @pytest.mark.parametrize(("file", "selected", "left_out"), [
@@ -54,8 +54,8 @@ def test_shared_and_unknown_files_run_everything(file):
     ("tests/coverage.md", "iam", "items"),
     ("tests/console/region_map.py", "containers", "clients"),
     ("tests/clients/test_zone_loss.py", "containers", "items"),
-    ("docs/sns.md", "sns.md", "clients"),
-    ("docs/config-rules.md", "breakwater-config", "histories"),
+    ("docs/services/sns/README.md", "docs/services/sns/README.md", "clients"),
+    ("docs/reference/config-rules.md", "breakwater-config", "histories"),
 ])
 def test_a_change_selects_what_uses_it(file, selected, left_out):
     found = contents(after(file))

@@ -10,7 +10,7 @@
 //! | call another service | [`Clients`], [`Client`] |
 //! | start a service | [`Platform`] |
 //!
-//! This crate must not: know a service's records. `docs/contributing.md` builds a small service with it.
+//! This crate must not: know a service's records. `docs/development/add-a-service.md` builds a small service with it.
 
 mod api;
 mod client;

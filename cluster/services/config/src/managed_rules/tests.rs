@@ -111,7 +111,7 @@ fn parameters_are_validated() {
 
 #[test]
 fn the_manual_lists_every_rule_with_its_parameters() {
-    let manual = project_file("docs/config-rules.md");
+    let manual = project_file("docs/reference/config-rules.md");
     let section = manual.split_once("\n## Rules by service").unwrap().1;
     let mut listed: Vec<&str> = section.lines().filter(|row| row.starts_with("| `")).collect();
     let parameter = |one: &Parameter| match (one.is_required, one.default) {

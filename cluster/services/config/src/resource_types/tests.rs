@@ -157,7 +157,7 @@ fn only_the_original_types_fail_a_recorder_whose_role_is_denied() {
 
 #[test]
 fn the_manual_lists_every_type() {
-    let manual = project_file("docs/config-rules.md");
+    let manual = project_file("docs/services/config/resource-types.md");
     let section = manual.split("\n## ").find(|section| section.starts_with("Resource types")).unwrap();
     let mut listed = Vec::new();
     for row in section.lines().filter(|row| row.starts_with("| `AWS::")) {

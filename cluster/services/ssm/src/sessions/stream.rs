@@ -1,4 +1,4 @@
-//! The HTTP requests that carry a session's bytes. docs/ssm-sessions.md describes them.
+//! The HTTP requests that carry a session's bytes. docs/services/ssm/sessions.md describes them.
 
 use super::record::{Session, active_key, archive};
 use super::{CALL_TIMEOUT, call_host, close, require_running};
