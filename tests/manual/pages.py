@@ -22,10 +22,11 @@ RUN_ELSEWHERE = (
 )
 
 BLOCK = re.compile(
-    r"^(?: *<!-- *(?P<marker>not tested|tested with --long): *(?P<reason>[^\n]*?) *-->\s*\n)?"
+    r"^(?: *<!-- *(?P<marker>not tested|tested by|tested with --long): *(?P<reason>[^\n]*?) *-->\s*\n)?"
     r"(?P<indent> *)```(?P<language>\w*)[^\n]*\n(?P<text>.*?)^(?P=indent)``` *$",
     re.MULTILINE | re.DOTALL,
 )
+FIRST_RUN = re.compile(r"^<!-- first run: (\S+) -->$", re.MULTILINE)
 FILE_NAME = re.compile(r'(?:# |""")([\w-]+\.(?:json|py|sql|toml|yaml))\b')
 EXPECTATION = re.compile(r"# (prints|fails with) ([^;\n]+)")
 
@@ -91,7 +92,7 @@ def with_expectation(line: int, text: str) -> Command:
 
 def commands(page: str, long: bool) -> Iterator[Command]:
     for block in blocks(page):
-        if block.marker == "not tested" or (block.marker and not long):
+        if block.marker in ("not tested", "tested by") or (block.marker and not long):
             continue
         if file := FILE_NAME.match(block.text):
             yield Command(block.line, f"cat >{file[1]} <<'END_OF_BLOCK'\n{block.text}END_OF_BLOCK\n")
@@ -99,6 +100,13 @@ def commands(page: str, long: bool) -> Iterator[Command]:
             yield with_expectation(block.line, f"python3 - <<'END_OF_BLOCK'\n{block.text}END_OF_BLOCK\n")
         elif block.language not in NOT_COMMANDS:
             yield from split(block)
+
+
+def with_prerequisite(path: pathlib.Path, long: bool) -> list[Command]:
+    """The commands of a page, after those of the page that it tells the reader to run first."""
+    text = path.read_text()
+    own, first = list(commands(text, long)), FIRST_RUN.search(text)
+    return with_prerequisite(path.parent / first[1], long) + own if own and first else own
 
 
 def script(steps: list[Command], outputs: pathlib.Path) -> str:

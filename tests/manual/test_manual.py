@@ -13,12 +13,12 @@ from pages import RUN_ELSEWHERE, Command
 LONG = bool(os.environ.get("BREAKWATER_LONG"))
 # Pages mostly wait for the region, so several run at once.
 CONCURRENCY = int(os.environ.get("BREAKWATER_MANUAL_JOBS", "2"))
-UNTESTED_BLOCKS_MAX = 5
+UNTESTED_BLOCKS_MAX = 3
 
 PATHS = [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/**/*.md"))]
 TEXTS = {str(path.relative_to(REPOSITORY)): path.read_text() for path in PATHS}
 COMMANDS = {
-    name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))
+    name: found for name in TEXTS if name not in RUN_ELSEWHERE and (found := pages.with_prerequisite(REPOSITORY / name, LONG))
 }
 
 # Files that a page takes for the reader's own.
