@@ -131,13 +131,19 @@ def pages() -> list[str]:
 
 
 @functools.cache
+def has_commands(page: str, long: bool) -> bool:
+    return any(manual.commands((ROOT / page).read_text(), long))
+
+
 def is_runnable(page: str) -> bool:
     """Whether tests/manual has commands to run for it."""
-    return page not in manual.RUN_ELSEWHERE and any(manual.commands((ROOT / page).read_text(), long=True))
+    return page not in manual.RUN_ELSEWHERE and has_commands(page, long=True)
 
 
 def long_tests() -> list[str]:
     other_pages = [page for page in pages() if is_runnable(page) and page not in DEFAULT_PAGES]
+    # Pages that run nothing without --long come last, so that each share gets as many of the others.
+    other_pages.sort(key=lambda page: not has_commands(page, long=False))
     return [*map(client_file, LONG_ONLY_FILES + LONG_FILES), *other_pages]
 
 
