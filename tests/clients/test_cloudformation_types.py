@@ -17,8 +17,8 @@ from stack_services import SERVICE_DESCRIPTION_CALLS, SERVICES
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
 from subscribers import Subscriber
 
-PACKAGE = HERE / "cluster/services/cloudformation"
-SCHEMAS = json.loads((PACKAGE / "schemas/resources.json").read_text())
+SCHEMA_FILES = (HERE / "cluster/services").rglob("schemas.json")
+SCHEMAS = {name: schema for path in SCHEMA_FILES for name, schema in json.loads(path.read_text()).items()}
 SUBNETS = ["subnet-0a", "subnet-0b"]
 PASSWORD = "changed-later"
 ITEM = {"id": {"S": "1"}}
@@ -166,10 +166,8 @@ def description_of(kind):
 
 
 def test_every_type_has_a_case():
-    code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").rglob("*.rs"))
-    kinds = set(re.findall(r'\bname: "(AWS::[\w:]+)"', code))
-    custom = re.findall(r'name: "Custom::\w+"', code)
-    assert len(kinds) + len(custom) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
+    reference = (HERE / "docs/reference/resource-types.md").read_text()
+    kinds = set(re.findall(r"^\| `(AWS::[\w:]+)` \| yes", reference, re.MULTILINE))
     # These make no calls, and have their cases in test_stack_cdk.py.
     recorded = {"AWS::ECR::Repository", "AWS::Lambda::Function"}
     # These have handlers in place of calls, and test files of their own.

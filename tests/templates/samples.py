@@ -9,9 +9,10 @@ from typing import Any
 import yaml
 
 Json = dict[str, Any]
-SCHEMAS = pathlib.Path(__file__).resolve().parents[2] / "cluster/services/cloudformation/schemas/resources.json"
+SCHEMA_FILES = (pathlib.Path(__file__).resolve().parents[2] / "cluster/services").rglob("schemas.json")
 # These two are accepted for the CDK, but the region has neither service.
-TYPES = set(json.loads(SCHEMAS.read_text())) - {"AWS::ECR::Repository", "AWS::Lambda::Function"}
+TYPES = {name for path in SCHEMA_FILES for name in json.loads(path.read_text())}
+TYPES -= {"AWS::ECR::Repository", "AWS::Lambda::Function"}
 # Of files that differ only in their suffix, the first one is used.
 SUFFIXES = (".yaml", ".yml", ".json", ".template")
 

@@ -7,8 +7,10 @@
 
 pub(crate) mod elements;
 mod record;
+mod resource_types;
 
 pub use elements::{SECRETS, answer_time, omitted};
+pub use resource_types::{NameInArn, TrailType, register_trail_types, resource_of};
 
 use crate::arn::Arn;
 use crate::call::{Call, Federated};
@@ -221,91 +223,6 @@ pub fn new_id() -> u128 {
     random & !(0xf << 76) & !(0b11 << 62) | (0x4 << 76) | (0b10 << 62)
 }
 
-/// What CloudTrail calls resources: `service`, what stands before the name in their ARNs, and the type.
-const TYPES: &[(&str, &str, &str)] = &[
-    ("autoscaling", "autoScalingGroup", "AWS::AutoScaling::AutoScalingGroup"),
-    ("autoscaling", "launchConfiguration", "AWS::AutoScaling::LaunchConfiguration"),
-    ("cloudformation", "stack", "AWS::CloudFormation::Stack"),
-    ("cloudtrail", "trail", "AWS::CloudTrail::Trail"),
-    ("cloudwatch", "alarm", "AWS::CloudWatch::Alarm"),
-    ("cloudwatch", "dashboard", "AWS::CloudWatch::Dashboard"),
-    ("config", "config-rule", "AWS::Config::ConfigRule"),
-    ("dax", "cache", "AWS::DAX::Cluster"),
-    ("dynamodb", "table", "AWS::DynamoDB::Table"),
-    ("ec2", "elastic-ip", "AWS::EC2::EIP"),
-    ("ec2", "image", "AWS::EC2::Ami"),
-    ("ec2", "instance", "AWS::EC2::Instance"),
-    ("ec2", "internet-gateway", "AWS::EC2::InternetGateway"),
-    ("ec2", "key-pair", "AWS::EC2::KeyPair"),
-    ("ec2", "launch-template", "AWS::EC2::LaunchTemplate"),
-    ("ec2", "natgateway", "AWS::EC2::NatGateway"),
-    ("ec2", "network-acl", "AWS::EC2::NetworkAcl"),
-    ("ec2", "network-interface", "AWS::EC2::NetworkInterface"),
-    ("ec2", "route-table", "AWS::EC2::RouteTable"),
-    ("ec2", "security-group", "AWS::EC2::SecurityGroup"),
-    ("ec2", "snapshot", "AWS::EC2::Snapshot"),
-    ("ec2", "subnet", "AWS::EC2::Subnet"),
-    ("ec2", "volume", "AWS::EC2::Volume"),
-    ("ec2", "vpc", "AWS::EC2::VPC"),
-    ("elasticache", "cluster", "AWS::ElastiCache::CacheCluster"),
-    ("elasticache", "replicationgroup", "AWS::ElastiCache::ReplicationGroup"),
-    ("elasticbeanstalk", "application", "AWS::ElasticBeanstalk::Application"),
-    ("elasticbeanstalk", "environment", "AWS::ElasticBeanstalk::Environment"),
-    ("elasticloadbalancing", "listener", "AWS::ElasticLoadBalancingV2::Listener"),
-    ("elasticloadbalancing", "listener-rule", "AWS::ElasticLoadBalancingV2::ListenerRule"),
-    ("elasticloadbalancing", "loadbalancer", "AWS::ElasticLoadBalancingV2::LoadBalancer"),
-    ("elasticloadbalancing", "targetgroup", "AWS::ElasticLoadBalancingV2::TargetGroup"),
-    ("fis", "experiment", "AWS::FIS::Experiment"),
-    ("fis", "experiment-template", "AWS::FIS::ExperimentTemplate"),
-    ("iam", "group", "AWS::IAM::Group"),
-    ("iam", "instance-profile", "AWS::IAM::InstanceProfile"),
-    ("iam", "mfa", "AWS::IAM::VirtualMFADevice"),
-    ("iam", "oidc-provider", "AWS::IAM::OIDCProvider"),
-    ("iam", "policy", "AWS::IAM::Policy"),
-    ("iam", "role", "AWS::IAM::Role"),
-    ("iam", "saml-provider", "AWS::IAM::SAMLProvider"),
-    ("iam", "server-certificate", "AWS::IAM::ServerCertificate"),
-    ("iam", "user", "AWS::IAM::User"),
-    ("kms", "alias", "AWS::KMS::Alias"),
-    ("kms", "key", "AWS::KMS::Key"),
-    ("rds", "db", "AWS::RDS::DBInstance"),
-    ("rds", "pg", "AWS::RDS::DBParameterGroup"),
-    ("rds", "snapshot", "AWS::RDS::DBSnapshot"),
-    ("rds", "subgrp", "AWS::RDS::DBSubnetGroup"),
-    ("secretsmanager", "secret", "AWS::SecretsManager::Secret"),
-    ("ssm", "association", "AWS::SSM::Association"),
-    ("ssm", "automation-execution", "AWS::SSM::AutomationExecution"),
-    ("ssm", "document", "AWS::SSM::Document"),
-    ("ssm", "maintenancewindow", "AWS::SSM::MaintenanceWindow"),
-    ("ssm", "managed-instance", "AWS::SSM::ManagedInstance"),
-    ("ssm", "parameter", "AWS::SSM::Parameter"),
-    ("ssm", "patchbaseline", "AWS::SSM::PatchBaseline"),
-    ("ssm", "session", "AWS::SSM::Session"),
-];
-
-/// What CloudTrail calls its type, and its name, of a resource with this ARN.
-pub fn resource_of(arn: &str) -> Option<(&'static str, &str)> {
-    let mut parts = arn.splitn(6, ':');
-    let (service, resource) = (parts.nth(2)?, parts.nth(2)?);
-    if service == "sns" {
-        return resource.split(':').next().filter(|name| *name != "*").map(|name| ("AWS::SNS::Topic", name));
-    }
-    if service == "s3" {
-        let kind = if resource.contains('/') { "AWS::S3::Object" } else { "AWS::S3::Bucket" };
-        return (!resource.is_empty() && !resource.ends_with('*')).then_some((kind, resource));
-    }
-    let (kind, name) = resource.split_once(['/', ':'])?;
-    let (_, _, told) = TYPES.iter().find(|(of, before, _)| (*of, *before) == (service, kind))?;
-    let name = match (service, kind) {
-        ("dynamodb" | "cloudformation", _) => name.split('/').next()?,
-        ("elasticloadbalancing", _) => arn,
-        // Their names have slashes.
-        ("iam", "oidc-provider" | "saml-provider") | ("ssm" | "secretsmanager" | "kms", _) => name,
-        _ => name.rsplit('/').next()?,
-    };
-    (!name.is_empty() && !name.ends_with('*')).then_some((*told, name))
-}
-
 /// Types and names of all that an event is looked up by: of its resources, and of access keys and sessions that its
 /// record tells of.
 pub fn resources_of<'a>(event: &'a Event, record: &'a Value) -> Vec<(&'static str, &'a str)> {
@@ -382,25 +299,5 @@ mod tests {
         assert_eq!((id.len(), &id[14..15]), (36, "4"));
         assert!(["8", "9", "a", "b"].contains(&&id[19..20]), "{id}");
         assert_ne!(new_id(), new_id());
-    }
-
-    #[test]
-    fn resources_have_types_and_names() {
-        assert_eq!(resource_of("arn:aws:iam::1:user/a/b/ann"), Some(("AWS::IAM::User", "ann")));
-        let index = "arn:aws:dynamodb:us-east-1:1:table/t/index/i";
-        assert_eq!(resource_of(index), Some(("AWS::DynamoDB::Table", "t")));
-        let table = "arn:aws:dynamodb:us-east-1:1:table/t".to_owned();
-        assert_eq!(typed_resources(&[index.to_owned(), "*".to_owned()]), [("AWS::DynamoDB::Table", table)]);
-        for (arn, found) in [
-            ("arn:aws:rds:us-east-1:1:db:orders", ("AWS::RDS::DBInstance", "orders")),
-            ("arn:aws:sns:us-east-1:1:alarms:0b5e", ("AWS::SNS::Topic", "alarms")),
-            ("arn:aws:secretsmanager:us-east-1:1:secret:a/b-Ab12Cd", ("AWS::SecretsManager::Secret", "a/b-Ab12Cd")),
-            ("arn:aws:ssm:us-east-1:1:parameter/a/b", ("AWS::SSM::Parameter", "a/b")),
-        ] {
-            assert_eq!(resource_of(arn), Some(found));
-        }
-        assert_eq!(resource_of("*"), None);
-        assert_eq!(resource_of("arn:aws:iam::1:user/a/*"), None);
-        assert_eq!(resource_of("arn:aws:iam::1:root"), None);
     }
 }

@@ -1,6 +1,7 @@
 //! What a control node gives a service to start with.
 
 use crate::client::{Clients, Gateway};
+use crate::direct::DirectReads;
 use crate::task::Tasks;
 use crate::vpcs::Vpcs;
 use breakwater_aws::mount::{BoundService, Mounts, Route};
@@ -31,6 +32,7 @@ pub struct Platform {
     pub recorder: Arc<dyn Recorder>,
     pub tasks: Tasks,
     pub gateway: Arc<dyn Gateway>,
+    pub direct_reads: Arc<DirectReads>,
     pub vpcs: Arc<Vpcs>,
     /// A mirror of the injected API faults.
     pub api_faults: Arc<Mirror>,
@@ -40,6 +42,7 @@ pub struct Platform {
 impl Platform {
     /// Serves a service's operations.
     pub fn mount<C: Send + Sync>(&self, service: &'static Service<C>, context: &Arc<C>) {
+        self.direct_reads.add(BoundService::new(service, context.clone()));
         self.mounts.lock().services.push(BoundService::new(service, context.clone()));
     }
 

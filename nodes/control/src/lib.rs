@@ -26,7 +26,7 @@ mod settings;
 mod signing_keys;
 mod topology;
 
-pub use services::all_services;
+pub use services::{all_services, described_services, install_descriptions};
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
@@ -39,5 +39,6 @@ pub fn main() -> ExitCode {
         Ok(settings) => settings,
         Err(code) => return code,
     };
+    install_descriptions();
     run("control-node", &settings.common.clone(), |shutdown| node::run(settings, shutdown))
 }

@@ -12,6 +12,7 @@ use breakwater_audit::AuditService;
 use breakwater_aws::coverage::Covered;
 use breakwater_cloudtrail::delivery::Periods;
 use breakwater_compute_contract::View;
+use breakwater_descriptions::{ServiceDescription, catalog};
 use breakwater_dynamodb as dynamodb;
 use breakwater_faults_contract::hosts::FaultController;
 use breakwater_front::WebHandler;
@@ -24,35 +25,47 @@ use breakwater_transport::Kind;
 use breakwater_types::{AccountId, NodeKind};
 use std::sync::Arc;
 
-/// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't
-/// start.
-pub fn all_services() -> Vec<&'static dyn Covered> {
+/// Every service with its description. `tests/coverage.md` and several tests are derived from this list, and a node
+/// that mounts another service doesn't start.
+pub fn described_services() -> Vec<(&'static dyn Covered, &'static ServiceDescription)> {
     vec![
-        breakwater_iam::service(),
-        breakwater_sts::service(),
-        breakwater_cloudtrail::service(),
-        breakwater_kms::service(),
-        breakwater_secretsmanager::service(),
-        breakwater_ssm::service(),
-        breakwater_inspector2::service(),
-        breakwater_rds::service(),
-        breakwater_elasticache::service(),
-        breakwater_dax::service(),
-        breakwater_ec2::service(),
-        breakwater_elasticloadbalancing::service(),
-        breakwater_sns::service(),
-        breakwater_s3::service(),
-        breakwater_s3::control_service(),
-        breakwater_config::service(),
-        breakwater_cloudwatch::service(),
-        breakwater_autoscaling::service(),
-        breakwater_ec2_autoscaling::service(),
-        breakwater_cloudformation::service(),
-        breakwater_elasticbeanstalk::service(),
-        breakwater_fis::service(),
-        breakwater_dynamodb_management::service(),
-        dynamodb::streams_service(),
+        (breakwater_iam::service(), &breakwater_iam::DESCRIPTION),
+        (breakwater_sts::service(), &breakwater_sts::DESCRIPTION),
+        (breakwater_cloudtrail::service(), &breakwater_cloudtrail::DESCRIPTION),
+        (breakwater_kms::service(), &breakwater_kms::DESCRIPTION),
+        (breakwater_secretsmanager::service(), &breakwater_secretsmanager::DESCRIPTION),
+        (breakwater_ssm::service(), &breakwater_ssm::DESCRIPTION),
+        (breakwater_inspector2::service(), &breakwater_inspector2::DESCRIPTION),
+        (breakwater_rds::service(), &breakwater_rds::DESCRIPTION),
+        (breakwater_elasticache::service(), &breakwater_elasticache::DESCRIPTION),
+        (breakwater_dax::service(), &breakwater_dax::DESCRIPTION),
+        (breakwater_ec2::service(), &breakwater_ec2::DESCRIPTION),
+        (breakwater_elasticloadbalancing::service(), &breakwater_elasticloadbalancing::DESCRIPTION),
+        (breakwater_sns::service(), &breakwater_sns::DESCRIPTION),
+        (breakwater_s3::service(), &breakwater_s3::DESCRIPTION),
+        (breakwater_s3::control_service(), &breakwater_s3::DESCRIPTION),
+        (breakwater_config::service(), &breakwater_config::DESCRIPTION),
+        (breakwater_cloudwatch::service(), &breakwater_cloudwatch::DESCRIPTION),
+        (breakwater_autoscaling::service(), &breakwater_autoscaling::DESCRIPTION),
+        (breakwater_ec2_autoscaling::service(), &breakwater_ec2_autoscaling::DESCRIPTION),
+        (breakwater_cloudformation::service(), &breakwater_cloudformation::DESCRIPTION),
+        (breakwater_elasticbeanstalk::service(), &breakwater_elasticbeanstalk::DESCRIPTION),
+        (breakwater_fis::service(), &breakwater_fis::DESCRIPTION),
+        (breakwater_dynamodb_management::service(), &breakwater_dynamodb_management::DESCRIPTION),
+        (dynamodb::streams_service(), &breakwater_dynamodb_management::DESCRIPTION),
     ]
+}
+
+pub fn all_services() -> Vec<&'static dyn Covered> {
+    described_services().into_iter().map(|(service, _)| service).collect()
+}
+
+/// Makes the services' types of resource known to each other.
+pub fn install_descriptions() {
+    let mut descriptions = Vec::from_iter(described_services().into_iter().map(|(_, description)| description));
+    // S3 and DynamoDB each have two APIs.
+    descriptions.dedup_by_key(|description| description.namespace);
+    catalog::install(descriptions);
 }
 
 /// The parts of the node that only some services need.
@@ -168,7 +181,7 @@ pub fn start(
     for name in platform.mounts.lock().services.iter().map(|service| service.name) {
         anyhow::ensure!(
             all_services().into_iter().any(|service| service.name() == name),
-            "{name} is missing from all_services"
+            "{name} is missing from described_services"
         );
     }
     Ok(((rds, dax, caches, names), web))

@@ -127,6 +127,8 @@ pub trait Covered: Sync {
     /// The name of its model in boto3.
     fn model_name(&self) -> &'static str;
     fn operation_names(&self) -> Vec<&'static str>;
+    /// The resource types that its operations are authorized on, as policies name them.
+    fn resource_types(&self) -> Vec<&'static str>;
     fn table(&self, model: &'static Model) -> String;
     fn unaccounted_members(&self, model: &Model) -> Vec<String>;
 }
@@ -146,6 +148,11 @@ impl<C> Covered for Service<C> {
 
     fn operation_names(&self) -> Vec<&'static str> {
         self.operations.iter().map(|operation| operation.name).collect()
+    }
+
+    fn resource_types(&self) -> Vec<&'static str> {
+        let all = self.operations.iter().flat_map(|operation| operation.resource_type.split(", "));
+        all.filter(|name| *name != "*").collect()
     }
 
     fn table(&self, model: &'static Model) -> String {

@@ -75,6 +75,7 @@ impl TestNode {
             recorder: Arc::new(Unrecorded),
             tasks: Tasks::start(store.meta.clone(), Leadership(Arc::new(move || *current.lock()))),
             gateway: gateway.clone(),
+            direct_reads: Arc::default(),
             vpcs: Arc::default(),
             api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
             mounts: Mutex::default(),

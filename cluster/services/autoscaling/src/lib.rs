@@ -15,12 +15,14 @@ mod context;
 mod policies;
 mod prelude;
 mod record;
+mod resource_types;
 mod scheduled_actions;
 mod start;
 mod targets;
 mod tasks;
 
 pub use context::{Context, FiringAlarms};
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

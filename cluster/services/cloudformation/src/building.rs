@@ -2,16 +2,16 @@
 
 mod inputs;
 
-use crate::comparison::Comparison;
 use crate::environment::{RegionState, mirrored, texts, values};
 use crate::evaluation::read_template;
-use crate::execution::{Execution, Stop};
+use crate::execution::Execution;
 use crate::gateway_dependencies::with_gateway_dependencies;
 use crate::imports;
-use crate::kinds::{self, Properties};
 use crate::prelude::*;
 use crate::record::Output;
+use crate::resource_types;
 use crate::worker::Workers;
+use breakwater_descriptions::stack::{Comparison, Properties, Stop};
 use breakwater_templates::{Policies, Resource, Template};
 use inputs::{Evaluated, Inputs};
 use std::collections::BTreeSet;
@@ -165,7 +165,7 @@ impl Execution {
     ) -> Result<Started, Stop> {
         let Evaluated { properties, metadata, policies, creation_policy, update_policy } = evaluated;
         let resource = &template.resources[name];
-        let kind = kinds::find(&resource.kind)
+        let kind = resource_types::find(&resource.kind)
             .ok_or_else(|| Stop::Failed(format!("Unrecognized resource types: [{}]", resource.kind)))?;
         let current =
             self.stack.resources.iter().position(|deployed| deployed.logical == name && !deployed.is_obsolete);
@@ -183,7 +183,7 @@ impl Execution {
         let may_force = self.stack.status != "CREATE_IN_PROGRESS" && !self.stack.is_importing() && !is_failing;
         let details = same_type.and_then(|index| self.stack.details.get(&self.stack.resources[index].suffix));
         let was_forced = details.is_some_and(|details| details.completed_in == Some(self.stack.phase()));
-        let is_forced = kind.is_always_updated() && may_force && !was_forced;
+        let is_forced = resource_types::is_always_updated(kind) && may_force && !was_forced;
         let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
         let needs_no_call = is_complete && !has_changes && !is_forced && !is_retagged;
         let has_new_metadata = same_type

@@ -1,12 +1,12 @@
 //! Calls to other services for the resources of a stack.
 
 use crate::context::STORE_TIMEOUT;
-use crate::kinds::{Kind, Reaction, Step};
 use crate::masking::masked;
 use crate::prelude::*;
-use crate::properties::quote;
 use crate::record::receipts_prefix;
 use crate::worker::{POLL_INTERVAL, Worker};
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Reaction, Step, quote};
 use breakwater_meta::Txn;
 use breakwater_protocols::{Kind as ShapeKind, Model};
 use breakwater_resources::Attempted;
@@ -26,14 +26,14 @@ pub struct UniqueStep {
 impl Worker {
     /// Calls an operation for a resource, with dynamic references resolved and values converted to the types of the
     /// API. The call must be idempotent; otherwise use [`Worker::call_step`].
-    pub async fn call(&self, kind: &Kind, operation: &'static str, request: Value) -> Result<Value, AwsError> {
+    pub async fn call(&self, kind: &ResourceType, operation: &'static str, request: Value) -> Result<Value, AwsError> {
         self.attempt(kind, operation, request).await.result
     }
 
     /// Like [`Worker::call`], and joins the lists of all pages.
     pub async fn call_pages(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         operation: &'static str,
         mut request: Value,
     ) -> Result<Value, AwsError> {
@@ -53,13 +53,18 @@ impl Worker {
     }
 
     /// Like [`Worker::call`], for callers that must know whether the call was retried.
-    pub async fn attempt(&self, kind: &Kind, operation: &'static str, request: Value) -> Attempted {
+    pub async fn attempt(&self, kind: &ResourceType, operation: &'static str, request: Value) -> Attempted {
         self.send(kind, operation, request, None).await
     }
 
     /// Like [`Worker::call`], for the one call that creates the resource. If it is repeated, also by the next leader, it
     /// returns the first response.
-    pub async fn call_once(&self, kind: &Kind, operation: &'static str, request: Value) -> Result<Value, AwsError> {
+    pub async fn call_once(
+        &self,
+        kind: &ResourceType,
+        operation: &'static str,
+        request: Value,
+    ) -> Result<Value, AwsError> {
         self.send(kind, operation, request, Some(&self.receipt_key())).await.result
     }
 
@@ -107,13 +112,13 @@ impl Worker {
     }
 
     /// Like [`Worker::attempt`]. If the step has succeeded before, also under another leader, it returns that response.
-    pub async fn call_step(&self, kind: &Kind, step: &UniqueStep) -> Attempted {
+    pub async fn call_step(&self, kind: &ResourceType, step: &UniqueStep) -> Attempted {
         self.send(kind, step.operation, step.request.clone(), Some(&step.receipt)).await
     }
 
     async fn send(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         operation: &'static str,
         mut request: Value,
         receipt: Option<&[u8]>,
@@ -131,7 +136,7 @@ impl Worker {
         loop {
             let attempted = self.deliver(kind.service, operation, request.clone(), receipt).await;
             was_retried |= attempted.was_retried;
-            match attempted.result.as_ref().err().map(|e| (kind.on_error)(operation, e)) {
+            match attempted.result.as_ref().err().map(|e| (kind.stack_type().calls.on_error)(operation, e)) {
                 Some(Reaction::Ignore) => return Attempted { result: Ok(Value::Null), was_retried },
                 Some(Reaction::Retry) if attempts < ATTEMPTS_MAX => attempts += 1,
                 _ => return Attempted { result: attempted.result.map_err(mask), was_retried },
@@ -141,7 +146,7 @@ impl Worker {
     }
 }
 
-fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Result<(), AwsError> {
+fn convert_and_validate(kind: &ResourceType, operation: &str, request: &mut Value) -> Result<(), AwsError> {
     if let Some((model, modeled)) =
         breakwater_models::get(kind.model).and_then(|model| Some((model, model.operation(operation)?)))
         && let Some(input) = modeled.input()
@@ -159,17 +164,6 @@ fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Re
         quote(request);
     }
     Ok(())
-}
-
-/// Whether an error means that the resource doesn't exist.
-pub fn is_missing(e: &AwsError) -> bool {
-    let code = &*e.code;
-    ["NotFound", "NoSuch", "NonExistent", "DoesNotExist"].iter().any(|missing| code.contains(missing))
-}
-
-/// The status reason for an error.
-pub fn status_reason(kind: &Kind, e: &AwsError) -> String {
-    format!("{} (Service: {}, Status Code: {}, Error Code: {})", e.message, kind.service, e.status, e.code)
 }
 
 /// Converts strings to numbers and booleans, and the reverse, as the model requires. Drops members that the model

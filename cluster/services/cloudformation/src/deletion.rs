@@ -1,11 +1,11 @@
 //! Deletes the resources of a stack.
 
-use crate::calls::{is_missing, status_reason};
-use crate::execution::{Execution, Stop};
-use crate::kinds::{self, Id, Kind};
+use crate::execution::Execution;
 use crate::prelude::*;
-use crate::properties::{Interpreted, is_reference};
+use crate::resource_types::{self, lifecycle};
 use crate::worker::{Worker, Workers};
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Id, Interpreted, Properties, Stop, has, is_reference};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
@@ -60,7 +60,7 @@ impl Execution {
                 blockers.retain(|blocker| !settled.contains(blocker));
             }
             let deployed = &self.stack.resources[index];
-            let service = kinds::find(&deployed.kind).map(|kind| kind.model).filter(|model| !model.is_empty());
+            let service = resource_types::find(&deployed.kind).map(|kind| kind.model).filter(|model| !model.is_empty());
             if is_deleted {
                 may_succeed_now |= service.is_some_and(|service| failed_services.contains(service));
             } else {
@@ -89,8 +89,9 @@ impl Stack {
     /// Whether the resource at `first` must be deleted before the one at `second`.
     fn is_deleted_before(&self, first: usize, second: usize) -> bool {
         let (one, other) = (&self.resources[first], &self.resources[second]);
-        let has_priority =
-            |deployed: &StackResource| kinds::find(&deployed.kind).is_some_and(|kind| kind.is_deleted_first);
+        let has_priority = |deployed: &StackResource| {
+            resource_types::find(&deployed.kind).is_some_and(|kind| kind.stack_type().deletion.is_first)
+        };
         match (has_priority(one), has_priority(other), self.details.get(&one.suffix)) {
             (true, false, _) => true,
             (false, true, _) => false,
@@ -103,15 +104,20 @@ impl Stack {
 
 impl Worker {
     async fn remove(mut self) -> Result<(), Stop> {
-        let Some(kind) = kinds::find(&self.resource.kind).filter(|_| !self.is_retained(&self.resource)) else {
+        let Some(kind) = resource_types::find(&self.resource.kind).filter(|_| !self.is_retained(&self.resource)) else {
             return self.set_status("DELETE_SKIPPED", "").await;
         };
         self.begin("DELETE_IN_PROGRESS").await?;
-        match self.delete(kind).await {
+        match self.delete_resource(kind).await {
             Ok(()) => self.set_status("DELETE_COMPLETE", "").await,
             Err(Stop::Failed(reason)) => self.fail("DELETE_FAILED", reason).await,
             Err(stop) => Err(stop),
         }
+    }
+
+    pub async fn delete_resource(&mut self, kind: &'static ResourceType) -> Result<(), Stop> {
+        let properties = Interpreted::new(kind, &self.resource.properties()).effective;
+        lifecycle(kind).delete(self, kind, properties).await
     }
 
     /// Current resources of the same type as a replaced or removed one.
@@ -138,7 +144,8 @@ impl Worker {
             _ => false,
         };
         // A provider may give several resources the same id.
-        let is_custom = kinds::find(&deployed.kind).is_some_and(|kind| kind.name == kinds::custom::CUSTOM.name);
+        let is_custom =
+            resource_types::find(&deployed.kind).is_some_and(|kind| kind.name == resource_types::custom::CUSTOM.name);
         (is_renamed && !is_custom) || has_retain_policy || self.stack.retained.contains(&deployed.logical)
     }
 
@@ -149,68 +156,46 @@ impl Worker {
         self.stack.status.starts_with("ROLLBACK_") || (self.stack.status.starts_with("UPDATE_ROLLBACK_") && is_new)
     }
 
-    /// Returns the id of a resource that the previous leader may have created without recording it.
-    async fn unrecorded_id(&self, kind: &Kind, properties: &Map<String, Value>) -> Result<Option<String>, AwsError> {
-        if !self.resource.may_exist {
-            return Ok(None);
+    /// Also finds the id of a resource that the previous leader created without recording it.
+    pub async fn find_id(&self, kind: &ResourceType, properties: &Properties) -> Result<Option<String>, AwsError> {
+        if !self.resource.physical.is_empty() || !self.resource.may_exist {
+            return Ok(Some(self.resource.physical.clone()).filter(|id| !id.is_empty()));
         }
-        match (&kind.id, self.planned_id(kind, properties).await?) {
-            (_, Some(id)) => Ok(self.describe(kind, &id).await?.map(|_| id)),
-            (Id::Created(pointer), None) => {
+        match (self.planned_id(kind, properties).await?, kind.stack_type().id.created_pointer()) {
+            (Some(id), _) => Ok(self.describe(kind, &id).await?.map(|_| id)),
+            (None, Some(pointer)) => {
                 Ok(self.close_receipt().await?.pointer(pointer).and_then(Value::as_str).map(str::to_owned))
             }
-            (_, None) => Ok(None),
+            (None, None) => Ok(None),
         }
     }
 
-    pub async fn delete(&mut self, kind: &'static Kind) -> Result<(), Stop> {
-        let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
+    /// Makes the type's calls for a deletion.
+    pub async fn delete_with_calls(&self, kind: &'static ResourceType, mut properties: Properties) -> Result<(), Stop> {
+        let failed = |e: AwsError| kind.failure(&e);
         let effective = |resource: &StackResource| Interpreted::new(kind, &resource.properties()).effective;
-        let mut properties = effective(&self.resource);
-        if let Some(handler) = kind.handler {
-            return handler.delete(self, &properties).await;
-        }
         let deployed = &self.resource;
-        let id = match deployed.physical.as_str() {
-            "" => self.unrecorded_id(kind, &properties).await.map_err(failed)?,
-            id => Some(id.to_owned()),
-        };
-        let Some(id) = id else { return Ok(()) };
-        if let Some(naming) = &kind.naming {
+        let Some(id) = self.find_id(kind, &properties).await.map_err(failed)? else { return Ok(()) };
+        if let Some(naming) = &kind.stack_type().naming {
             // The parameter behind a dynamic reference may name another resource by now.
             let name = properties.entry(naming.property).or_insert_with(|| id.clone().into());
-            if matches!(kind.id, Id::Name) && name.as_str().is_some_and(is_reference) {
+            if matches!(kind.stack_type().id, Id::Name) && name.as_str().is_some_and(is_reference) {
                 *name = id.clone().into();
             }
         }
         for other in self.others(deployed) {
-            (kind.exclude_shared)(&mut properties, &effective(other));
-        }
-        if let Some((operation, request)) = (kind.deletion_lookup)(&id, &properties) {
-            match self.call_pages(kind, operation, request).await {
-                Err(e) if !is_missing(&e) => return Err(failed(e)),
-                response => properties.insert(kinds::LOOKED_UP.to_owned(), response.unwrap_or_default()),
-            };
-        }
-        if let Some(before_deletion) = kind.before_deletion {
-            before_deletion(self, &id).await?;
+            (kind.stack_type().deletion.exclude_shared)(&mut properties, &effective(other));
         }
         // A resource that is still being created has no data, and its service refuses a snapshot.
         let is_empty = self.settle_creation(kind, &id).await?;
         let snapshot = self.final_snapshot(deployed, kind, &properties).filter(|_| !is_empty);
-        for step in self.unique(self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await?) {
-            match self.call_to_delete(kind, &step).await? {
-                // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such
-                // a subscription can't be deleted. As in AWS, it only leaves the stack.
-                Err(e) if step.operation == "Unsubscribe" && e.code == "InvalidParameter" => {}
-                Err(e) if !is_missing(&e) => return Err(failed(e)),
-                _ => {}
-            }
-        }
+        self.delete_with(kind, self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await?).await?;
         let started = Instant::now();
-        let remains = |description: Value| !(kind.is_deleted)(&description);
-        while kind.is_deletion_asynchronous && self.describe(kind, &id).await.map_err(failed)?.is_some_and(remains) {
-            if started.elapsed() > kind.deletion_timeout {
+        let remains = |description: Value| kind.find.is_some_and(|find| !(find.is_deleted)(&description));
+        while kind.stack_type().deletion.is_asynchronous
+            && self.describe(kind, &id).await.map_err(failed)?.is_some_and(remains)
+        {
+            if started.elapsed() > kind.stack_type().deletion.timeout {
                 return Err(Stop::Failed(format!("{id} did not stabilize.")));
             }
             self.pause().await?;
@@ -220,12 +205,17 @@ impl Worker {
 
     /// The name of the final snapshot. As in AWS, databases have one by default, but not when their creation is rolled
     /// back.
-    fn final_snapshot(&self, deployed: &StackResource, kind: &Kind, properties: &Map<String, Value>) -> Option<String> {
-        let is_database = kind.service == "rds" && !kinds::has(properties, "SourceDBInstanceIdentifier");
+    fn final_snapshot(
+        &self,
+        deployed: &StackResource,
+        kind: &ResourceType,
+        properties: &Map<String, Value>,
+    ) -> Option<String> {
+        let is_database = kind.service == "rds" && !has(properties, "SourceDBInstanceIdentifier");
         let policy = self.policy(deployed);
         let is_requested = policy == "Snapshot" || (policy.is_empty() && is_database);
         let was_used = !self.stack.status.starts_with("ROLLBACK_");
-        (kind.has_snapshots && is_requested && was_used)
+        (kind.stack_type().deletion.has_snapshots && is_requested && was_used)
             .then(|| format!("{}-snapshot-{}-{}", self.stack.name, deployed.logical, deployed.suffix).to_lowercase())
     }
 }

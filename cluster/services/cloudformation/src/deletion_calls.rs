@@ -1,15 +1,13 @@
 //! The calls that delete one resource.
 
-use crate::calls::{UniqueStep, is_missing, status_reason};
-use crate::execution::Stop;
-use crate::kinds::{Kind, Properties, Reaction, Step};
+use crate::calls::UniqueStep;
 use crate::prelude::*;
 use crate::worker::Worker;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{IN_USE_TIMEOUT, Properties, Reaction, Step, Stop, is_missing};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a deletion waits for other resources to stop using its own. An instance may take 120 s to shut down.
-pub const IN_USE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Each failed attempt is an audit event.
 const IN_USE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -31,8 +29,8 @@ fn is_being_created(description: &Value) -> bool {
 impl Worker {
     /// Returns whether the service is still working on a cancelled creation. Waits for that of a table or a database's
     /// snapshot, which can't be deleted earlier.
-    pub async fn settle_creation(&self, kind: &Kind, id: &str) -> Result<bool, Stop> {
-        let is_affected = kind.has_snapshots || matches!(kind.service, "dynamodb" | "rds");
+    pub async fn settle_creation(&self, kind: &ResourceType, id: &str) -> Result<bool, Stop> {
+        let is_affected = kind.stack_type().deletion.has_snapshots || matches!(kind.service, "dynamodb" | "rds");
         // A complete creation has stored attributes.
         if !is_affected || self.resource.attributes != "{}" {
             return Ok(false);
@@ -40,7 +38,7 @@ impl Worker {
         let started = Instant::now();
         loop {
             let is_creating = self.describe(kind, id).await.ok().flatten().as_ref().is_some_and(is_being_created);
-            if !is_creating || kind.has_snapshots || started.elapsed() > IN_USE_TIMEOUT {
+            if !is_creating || kind.stack_type().deletion.has_snapshots || started.elapsed() > IN_USE_TIMEOUT {
                 return Ok(is_creating);
             }
             self.pause().await?;
@@ -49,18 +47,31 @@ impl Worker {
 
     pub async fn deletion_steps(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         id: &str,
         properties: &Properties,
         snapshot: Option<&str>,
     ) -> Result<Vec<Step>, Stop> {
-        let Some(delete) = kind.delete_described else { return Ok((kind.delete)(id, properties, snapshot)) };
-        let description = self.describe(kind, id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
+        let Some(delete) = kind.stack_type().calls.delete_described else {
+            return Ok((kind.stack_type().calls.delete)(id, properties, snapshot));
+        };
+        let description = self.describe(kind, id).await.map_err(|e| kind.failure(&e))?;
         Ok(description.as_ref().map(delete).unwrap_or_default())
     }
 
+    /// Makes each call once, and ignores what doesn't exist.
+    pub async fn delete_with(&self, kind: &ResourceType, steps: Vec<Step>) -> Result<(), Stop> {
+        for step in self.unique(steps) {
+            match self.call_to_delete(kind, &step).await? {
+                Err(e) if !is_missing(&e) => return Err(kind.failure(&e)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Repeats the call while the resource is in use.
-    pub async fn call_to_delete(&self, kind: &Kind, step: &UniqueStep) -> Result<Result<Value, AwsError>, Stop> {
+    async fn call_to_delete(&self, kind: &ResourceType, step: &UniqueStep) -> Result<Result<Value, AwsError>, Stop> {
         let started = Instant::now();
         loop {
             let result = self.call_step(kind, step).await.result;
@@ -71,8 +82,9 @@ impl Worker {
             {
                 return Ok(Ok(Value::Null));
             }
-            let is_in_use =
-                result.as_ref().is_err_and(|e| (kind.on_error)(step.operation, e) == Reaction::WaitUntilUnused);
+            let is_in_use = result
+                .as_ref()
+                .is_err_and(|e| (kind.stack_type().calls.on_error)(step.operation, e) == Reaction::WaitUntilUnused);
             if !is_in_use || started.elapsed() > IN_USE_TIMEOUT {
                 return Ok(result);
             }

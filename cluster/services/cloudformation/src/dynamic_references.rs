@@ -3,13 +3,12 @@
 //! A physical id and attributes get the values of plain parameters. In place of a secret they keep its reference, which
 //! the calls of other resources resolve again.
 
-use crate::execution::Stop;
-use crate::kinds::{Kind, Properties};
 use crate::prelude::*;
-use crate::worker::{Worker, is_transient};
+use crate::worker::Worker;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Properties, REFERENCE_START, Stop, is_transient};
 use serde::de::DeserializeOwned;
 
-pub const BEGIN: &str = "{{resolve:";
 const END: &str = "}}";
 /// The limit of different references in one request. AWS allows as many in a template.
 const REFERENCES_MAX: usize = 60;
@@ -24,7 +23,7 @@ fn is_secret(reference: &str) -> bool {
 }
 
 fn has_secret(text: &str) -> bool {
-    text.split(BEGIN).skip(1).any(is_secret)
+    text.split(REFERENCE_START).skip(1).any(is_secret)
 }
 
 /// Calls `change` for each string in a value.
@@ -46,16 +45,17 @@ fn conceal(secrets: &Resolved, text: &mut String) {
             let after = rest.strip_prefix(value.as_str()).filter(|_| !value.is_empty() && !follows_word);
             after.is_some_and(|after| !after.starts_with(char::is_alphanumeric))
         };
-        let length = if let Some((reference, _)) = rest.strip_prefix(BEGIN).and_then(|after| after.split_once(END)) {
-            concealed.extend([BEGIN, reference, END]);
-            BEGIN.len() + reference.len() + END.len()
-        } else if let Some((reference, value)) = secrets.iter().find(is_here) {
-            concealed.extend([BEGIN, reference, END]);
-            value.len()
-        } else {
-            concealed.push(first);
-            first.len_utf8()
-        };
+        let length =
+            if let Some((reference, _)) = rest.strip_prefix(REFERENCE_START).and_then(|after| after.split_once(END)) {
+                concealed.extend([REFERENCE_START, reference, END]);
+                REFERENCE_START.len() + reference.len() + END.len()
+            } else if let Some((reference, value)) = secrets.iter().find(is_here) {
+                concealed.extend([REFERENCE_START, reference, END]);
+                value.len()
+            } else {
+                concealed.push(first);
+                first.len_utf8()
+            };
         rest = &rest[length..];
     }
     *text = concealed;
@@ -83,7 +83,7 @@ impl Worker {
         let mut value = Value::from(text.as_str());
         let resolved = self.resolve_selected(&mut value, |reference| !is_secret(reference)).await?;
         // The result is resolved again, so permission to write a parameter would expose the stack's secrets.
-        if resolved.values().any(|value| value.contains(BEGIN)) {
+        if resolved.values().any(|value| value.contains(REFERENCE_START)) {
             return Err(invalid("A parameter that names a resource can't contain a dynamic reference."));
         }
         Ok(value.as_str().map_or(text, str::to_owned))
@@ -106,12 +106,12 @@ impl Worker {
     /// The attributes without the secrets that they repeat from the resource's name, its id or a property.
     pub async fn concealed_attributes(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         properties: &Properties,
         mut attributes: Value,
     ) -> Result<Value, Stop> {
         // The provider of a custom resource chooses its id and attributes, and gets the references unresolved.
-        if kind.has_any_properties {
+        if kind.stack_type().rules.has_any_properties {
             return Ok(attributes);
         }
         let secrets = self.secrets_in(json!([self.name(kind, properties), self.resource.physical])).await?;
@@ -131,14 +131,14 @@ impl Worker {
         let mut pending = vec![request];
         while let Some(value) = pending.pop() {
             match value {
-                Value::String(text) if text.contains(BEGIN) => {
+                Value::String(text) if text.contains(REFERENCE_START) => {
                     let (mut out, mut rest) = (String::new(), text.as_str());
-                    while let Some((before, after)) = rest.split_once(BEGIN) {
+                    while let Some((before, after)) = rest.split_once(REFERENCE_START) {
                         let Some((reference, after)) = after.split_once(END) else { break };
                         out.push_str(before);
                         rest = after;
                         if !is_selected(reference) {
-                            out.extend([BEGIN, reference, END]);
+                            out.extend([REFERENCE_START, reference, END]);
                             continue;
                         }
                         if !resolved.contains_key(reference) {
@@ -250,9 +250,9 @@ pub fn fuzz_dynamic_reference(data: &[u8]) {
     let Some((secret, text)) = input.split_once('\n') else { return };
     let (reference, mut concealed) = ("secretsmanager:name", text.to_owned());
     conceal(&Resolved::from([(reference.to_owned(), secret.to_owned())]), &mut concealed);
-    if !text.contains(BEGIN) {
+    if !text.contains(REFERENCE_START) {
         assert_eq!(has_secret(&concealed), concealed != text);
-        assert_eq!(concealed.replace(&[BEGIN, reference, END].concat(), secret), text);
+        assert_eq!(concealed.replace(&[REFERENCE_START, reference, END].concat(), secret), text);
     }
 }
 

@@ -3,8 +3,8 @@
 use crate::context::{Context, invalid};
 use crate::dynamic_references::parameter_value;
 use crate::record::{Options, Plan, STACK_TYPE, Stack, StackResource, stacks_prefix};
-use crate::worker::is_transient;
 use breakwater_aws::AwsError;
+use breakwater_descriptions::stack::is_transient;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Client, zones};
 use breakwater_templates::{Resolver, Template, TemplateError, UNKNOWN};
@@ -124,7 +124,8 @@ impl Resolver for Environment<'_> {
 
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
         let deployed = self.resource(resource).filter(|deployed| !self.may_change(deployed, attribute));
-        let value = deployed.and_then(|deployed| crate::kinds::attribute(&self.stack.scope, deployed, attribute));
+        let value =
+            deployed.and_then(|deployed| crate::resource_types::attribute(&self.stack.scope, deployed, attribute));
         if value.is_none() && self.is_forecast {
             self.unknown_attributes.borrow_mut().insert((resource.to_owned(), attribute.to_owned()));
             return Ok(UNKNOWN.into());

@@ -10,37 +10,16 @@ use crate::prelude::*;
 use crate::record::{ResourceDetails, receipts_prefix};
 use crate::resource_import::{IMPORTING, ROLLING_BACK};
 use crate::stacks::archive;
-use crate::worker::is_transient;
+use breakwater_descriptions::stack::Stop;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Txn, prefix_end};
 use breakwater_resources::{Leadership, TaskError, crash_guard};
-use breakwater_templates::TemplateError;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 /// Fault points around each write of a stack's record. Seeded tests don't choose them.
 const BEFORE_SAVE_POINT: &str = "task.stack_before_save";
 const AFTER_SAVE_POINT: &str = "task.stack_after_save";
-
-/// Why an operation stopped.
-pub enum Stop {
-    /// The record was changed by another request, or the control store is unavailable. A new worker resumes from the
-    /// record.
-    Retry,
-    Failed(String),
-}
-
-impl From<TemplateError> for Stop {
-    fn from(e: TemplateError) -> Stop {
-        Stop::Failed(e.0)
-    }
-}
-
-impl From<AwsError> for Stop {
-    fn from(e: AwsError) -> Stop {
-        if is_transient(&e) { Stop::Retry } else { Stop::Failed(e.message.into_owned()) }
-    }
-}
 
 fn fault_point(name: &'static str) -> Result<(), Stop> {
     crash_guard::blameless_fault_point(name).map_err(|_| Stop::Retry)

@@ -5,15 +5,15 @@ mod contexts;
 
 pub use contexts::remove_values;
 
-use crate::comparison::Comparison;
 use crate::context::template_error;
 use crate::environment::{Environment, RegionState, mirrored, previous_texts, values};
 use crate::evaluation::evaluate;
-use crate::kinds::{self, Effect, Properties};
 use crate::prelude::*;
 use crate::request::Planned;
+use crate::resource_types;
 use crate::update_policy::UpdatePolicy;
 use crate::{masking, outputs};
+use breakwater_descriptions::stack::{Comparison, Effect, Properties, has};
 use breakwater_templates::{Policies, Resource, Scope, Template, TemplateError};
 use causes::{Cause, Causes, expression};
 use contexts::State;
@@ -101,7 +101,7 @@ fn compare(region: &RegionState, stack: &Stack, planned: &Planned) -> Result<For
             changes.push(change("Add", &after.resource, json!({"AfterContext": after.context()})));
             continue;
         };
-        let Some(kind) = kinds::find(&resource.kind).filter(|_| deployed.kind == resource.kind) else {
+        let Some(kind) = resource_types::find(&resource.kind).filter(|_| deployed.kind == resource.kind) else {
             return Err(TemplateError(format!(
                 "Update of resource type is not permitted. The new template modifies resource type of the following \
                  resources: [{name}]"
@@ -119,10 +119,11 @@ fn compare(region: &RegionState, stack: &Stack, planned: &Planned) -> Result<For
             modification.add_property(property, *effect, causes.of(expressions, properties.get(property)));
         }
         modification.add_attributes(&causes);
-        if kind.has_stack_tags() && plan.tags != stack.plan.tags && !modification.scope.contains(&"Tags") {
+        if resource_types::has_stack_tags(kind) && plan.tags != stack.plan.tags && !modification.scope.contains(&"Tags")
+        {
             modification.add("Tags", json!({"Attribute": "Tags", "RequiresRecreation": "Never"}), vec![Cause::DIRECT]);
         }
-        if kind.is_always_updated() && comparison.changes.is_empty() {
+        if resource_types::is_always_updated(kind) && comparison.changes.is_empty() {
             let target = json!({"Attribute": "Properties", "RequiresRecreation": "Never"});
             modification.add("Properties", target, vec![Cause::AUTOMATIC]);
         }
@@ -132,7 +133,7 @@ fn compare(region: &RegionState, stack: &Stack, planned: &Planned) -> Result<For
         changes.extend(modification.describe());
         if comparison.is_replacement() {
             environment.replaced.borrow_mut().insert(name);
-        } else if kind.is_always_updated() || !comparison.changes.is_empty() {
+        } else if resource_types::is_always_updated(kind) || !comparison.changes.is_empty() {
             let changed = comparison.changes.into_iter().map(|(property, _)| property).collect();
             environment.updated.borrow_mut().insert(name, changed);
         }
@@ -226,9 +227,9 @@ impl Modification<'_> {
 
 /// What a deletion or replacement policy does with the resource.
 fn policy_action(deployed: &StackResource, policy: &str) -> &'static str {
-    let kind = kinds::find(&deployed.kind).filter(|kind| kind.has_snapshots);
-    let is_database = kind.is_some_and(|kind| kind.service == "rds")
-        && !kinds::has(&deployed.properties(), "SourceDBInstanceIdentifier");
+    let kind = resource_types::find(&deployed.kind).filter(|kind| kind.stack_type().deletion.has_snapshots);
+    let is_database =
+        kind.is_some_and(|kind| kind.service == "rds") && !has(&deployed.properties(), "SourceDBInstanceIdentifier");
     match policy {
         "Retain" | "RetainExceptOnCreate" => "Retain",
         "Snapshot" if kind.is_some() => "Snapshot",

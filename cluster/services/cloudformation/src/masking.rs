@@ -1,7 +1,7 @@
 //! Removes secrets from the properties in events.
 
-use crate::kinds;
 use crate::record::{Options, Plan, Stack, StackResource};
+use crate::resource_types;
 use breakwater_protocols::Side;
 use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
@@ -34,7 +34,7 @@ pub fn secrets_of(plan: &Plan, options: &Options) -> Vec<String> {
 /// The values of attributes that are secrets, such as an access key's.
 pub fn secret_attributes(resources: &[StackResource]) -> impl Iterator<Item = String> {
     resources.iter().flat_map(|deployed| {
-        let names = kinds::find(&deployed.kind).map_or(&[][..], |kind| kind.secrets);
+        let names = resource_types::find(&deployed.kind).map_or(&[][..], |kind| kind.stack_type().rules.secrets);
         names.iter().filter_map(|name| breakwater_templates::text(&deployed.attribute(name)?))
     })
 }
@@ -62,12 +62,12 @@ pub fn masked_properties(secrets: &[String], deployed: &StackResource) -> String
 }
 
 fn without_sensitive(kind: &str, name: &str, value: Value) -> Value {
-    let Some(kind) = kinds::find(kind) else { return value };
-    if kind.secrets.contains(&name) {
+    let Some(kind) = resource_types::find(kind) else { return value };
+    if kind.stack_type().rules.secrets.contains(&name) {
         return MASK.into();
     }
-    let operation =
-        (kind.create)(&Map::new()).and_then(|(operation, _)| breakwater_models::get(kind.model)?.operation(operation));
+    let operation = (kind.stack_type().calls.create)(&Map::new())
+        .and_then(|(operation, _)| breakwater_models::get(kind.model)?.operation(operation));
     let Some(operation) = operation else { return value };
     let is_member = operation.input().and_then(|input| input.structure()?.member(name)).is_some();
     // Dynamic references contain no secret.

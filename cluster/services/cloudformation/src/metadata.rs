@@ -1,8 +1,8 @@
 //! A resource's `Metadata`. It is stored with its functions resolved, and no service receives it.
 
-use crate::execution::Stop;
 use crate::prelude::*;
 use crate::worker::Worker;
+use breakwater_descriptions::stack::Stop;
 use breakwater_templates::{Resource, Scope, TemplateError};
 
 /// The limit of the metadata of all resources of a stack.

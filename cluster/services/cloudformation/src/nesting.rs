@@ -3,21 +3,20 @@
 //! An update of the whole tree succeeds or is rolled back as one. So a nested stack waits before its cleanup, with its
 //! replaced resources intact, until its parent either cleans up or rolls it back.
 
-use crate::calls::status_reason;
-use crate::comparison::Comparison;
 use crate::context::{STORE_TIMEOUT, name_and_id};
 use crate::environment::mirrored;
-use crate::execution::{Execution, Stop};
-use crate::kinds::{Handler, Properties, STACK as KIND};
+use crate::execution::Execution;
 use crate::prelude::*;
 use crate::record::{Nesting, STACK_TYPE, receipts_prefix, stack_key};
+use crate::resource_types::STACK as KIND;
 use crate::stacks::NO_CHANGES;
 use crate::worker::{POLL_INTERVAL, Worker};
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Change, Lifecycle, Pending, Properties, Stop};
 use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
 use breakwater_templates::text;
 use breakwater_types::Scope;
-use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 /// These end a template that includes itself.
@@ -109,7 +108,7 @@ fn request(worker: &Worker, name: &str, properties: &Properties) -> Value {
 }
 
 fn failed(e: AwsError) -> Stop {
-    Stop::Failed(status_reason(&KIND, &e))
+    KIND.failure(&e)
 }
 
 /// Records that the nested stack is complete, and which values of its outputs the parent must mask. Returns the outputs.
@@ -170,16 +169,16 @@ async fn roll_back(worker: &mut Worker) -> Result<Value, Stop> {
     }
 }
 
-impl Handler for NestedStack {
-    /// Its template may have changed under the same URL.
-    fn is_always_updated(&self) -> bool {
-        true
-    }
-
-    fn create<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<Value, Stop>> {
+impl Lifecycle<Worker> for NestedStack {
+    fn create<'w>(
+        &self,
+        worker: &'w mut Worker,
+        _: &'static ResourceType,
+        properties: Properties,
+    ) -> Pending<'w, Value> {
         Box::pin(async move {
             if worker.resource.physical.is_empty() {
-                let mut input = request(worker, &worker.name(&KIND, properties), properties);
+                let mut input = request(worker, &worker.name(&KIND, &properties), &properties);
                 input["OnFailure"] = "DO_NOTHING".into();
                 let minutes = properties.get("TimeoutInMinutes").and_then(text);
                 input["TimeoutInMinutes"] = minutes.and_then(|minutes| minutes.parse::<u32>().ok()).into();
@@ -197,7 +196,9 @@ impl Handler for NestedStack {
         })
     }
 
-    fn update<'w>(&self, worker: &'w mut Worker, comparison: &'w Comparison) -> BoxFuture<'w, Result<Value, Stop>> {
+    fn update<'w>(&self, worker: &'w mut Worker, change: &'w mut Change) -> Pending<'w, Value> {
+        change.is_changed = true;
+        let comparison = &change.comparison;
         Box::pin(async move {
             if worker.stack.is_rollback() {
                 return roll_back(worker).await;
@@ -219,7 +220,7 @@ impl Handler for NestedStack {
         })
     }
 
-    fn delete<'w>(&self, worker: &'w mut Worker, _: &'w Properties) -> BoxFuture<'w, Result<(), Stop>> {
+    fn delete<'w>(&self, worker: &'w mut Worker, _: &'static ResourceType, _: Properties) -> Pending<'w, ()> {
         Box::pin(async move {
             if worker.resource.physical.is_empty() {
                 let created = worker.close_receipt().await.map_err(|_| Stop::Retry)?;

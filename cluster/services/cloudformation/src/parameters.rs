@@ -4,9 +4,9 @@
 use crate::dynamic_references::parameter_value;
 use crate::environment::{Environment, RegionState, previous_texts, values};
 use crate::evaluation::evaluate;
-use crate::execution::{Execution, Stop};
+use crate::execution::Execution;
 use crate::prelude::*;
-use crate::worker::is_transient;
+use breakwater_descriptions::stack::{Stop, is_transient};
 use breakwater_resources::zones;
 use breakwater_templates::{Inventory, Lookup, Scope, Template, text};
 use std::collections::BTreeSet;

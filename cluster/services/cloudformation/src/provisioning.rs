@@ -1,33 +1,32 @@
 //! Creates one resource of a stack.
 
-use crate::calls::{is_missing, status_reason};
-use crate::comparison::{notice, refusal};
-use crate::execution::Stop;
-use crate::kinds::{self, Id, Kind, Naming, Properties};
 use crate::prelude::*;
-use crate::properties::Interpreted;
-use crate::worker::{Worker, is_transient};
+use crate::resource_types::lifecycle;
+use crate::worker::Worker;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{
+    Id, Interpreted, Naming, Properties, STABILIZE_TIMEOUT, Stop, Work, is_missing, is_set, is_transient, notice,
+    refusal,
+};
 use breakwater_resources::Attempted;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for a resource to become ready, or to be deleted.
-pub const STABILIZE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The timeout for a new resource to appear.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of the stack's name is in that of a load balancer or a target group.
 const BALANCER_STACK_CHARS: usize = 6;
 
 impl Worker {
-    /// See [`Kind::planned_id`]. References to plain parameters are resolved.
-    pub async fn planned_id(&self, kind: &Kind, properties: &Properties) -> Result<Option<String>, AwsError> {
+    /// See [`ResourceType::planned_id`]. References to plain parameters are resolved.
+    pub async fn planned_id(&self, kind: &ResourceType, properties: &Properties) -> Result<Option<String>, AwsError> {
         match kind.planned_id(&self.stack.scope, &self.name(kind, properties), properties) {
             Some(id) => self.resolve_plain(id).await.map(Some),
             None => Ok(None),
         }
     }
 
-    pub async fn create(mut self, kind: &'static Kind, given: Properties) -> Result<(), Stop> {
+    pub async fn create(mut self, kind: &'static ResourceType, given: Properties) -> Result<(), Stop> {
         let given = Interpreted::new(kind, &given);
         if let Some(reason) = refusal(&self.resource.logical, given.findings.iter()) {
             return self.fail("CREATE_FAILED", reason).await;
@@ -50,66 +49,58 @@ impl Worker {
     }
 
     /// Returns the attributes.
-    pub async fn create_and_wait(&mut self, kind: &'static Kind, mut properties: Properties) -> Result<Value, Stop> {
-        let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
+    pub async fn create_and_wait(
+        &mut self,
+        kind: &'static ResourceType,
+        mut properties: Properties,
+    ) -> Result<Value, Stop> {
+        let failed = |e: AwsError| kind.failure(&e);
         let name = &self.resolve_plain(self.name(kind, &properties)).await.map_err(failed)?;
-        if let Some(naming) = &kind.naming {
+        if let Some(naming) = &kind.stack_type().naming {
             properties.insert(naming.property.to_owned(), name.clone().into());
         }
-        // If so, an earlier attempt may have created the resource.
-        let is_resumed = self.resource.may_exist;
-        if !is_resumed {
+        self.is_resumed = self.resource.may_exist;
+        if !self.is_resumed {
             // An existing resource doesn't belong to the stack.
             if let Some(id) = self.planned_id(kind, &properties).await.map_err(failed)?
                 && self.describe(kind, &id).await.map_err(failed)?.is_some()
             {
-                let name = if kind.naming.is_some() { name } else { &id };
+                let name = if kind.stack_type().naming.is_some() { name } else { &id };
                 return Err(Stop::Failed(format!("{name} already exists in this account.")));
             }
             self.resource.may_exist = true;
             self.set_status("CREATE_IN_PROGRESS", "").await?;
         }
-        if let Some(handler) = kind.handler {
-            return handler.create(self, &properties).await;
+        lifecycle(kind).create(self, kind, properties).await
+    }
+
+    /// Makes the type's calls for a creation, and returns the attributes.
+    pub async fn create_with_calls(&mut self, kind: &ResourceType, properties: Properties) -> Result<Value, Stop> {
+        if self.resource.physical.is_empty() {
+            let name = &self.name(kind, &properties);
+            let id = self.call_create(kind, name, &properties).await.map_err(|e| kind.failure(&e))?;
+            let id = self.concealed_id(name, id).await?;
+            self.record_id(id).await?;
         }
-        let is_created = !self.resource.physical.is_empty();
-        let is_prepared = !is_created || !(kind.complete)(name, &properties).is_empty();
-        if let Some((operation, request)) = (kind.prepare)(&properties).filter(|_| is_prepared) {
-            let response = self.call(kind, operation, request).await.map_err(failed)?;
-            (kind.check_prepared)(&properties, &response).map_err(|reason| Stop::Failed(reason.to_owned()))?;
-            (kind.add_prepared)(&mut properties, &response);
+        let id = &self.resource.physical;
+        let attributes = self.wait_until_ready(kind, id).await?;
+        let steps = (kind.stack_type().calls.complete)(id, &properties);
+        if steps.is_empty() {
+            return Ok(attributes);
         }
-        if !is_created {
-            let id = self.call_create(kind, name, &properties, is_resumed).await.map_err(failed)?;
-            self.resource.physical = self.concealed_id(name, id).await?;
-            self.set_status("CREATE_IN_PROGRESS", "Resource creation Initiated").await?;
-        }
-        let id = self.resource.physical.clone();
-        let mut attributes = self.wait_until_ready(kind, &id).await?;
-        let target = kind.completed_by.and_then(|attribute| attributes[attribute].as_str());
-        let steps = (kind.complete)(target.unwrap_or(&id), &properties);
-        if !steps.is_empty() {
-            for step in self.unique(steps) {
-                self.call_step(kind, &step).await.result.map_err(failed)?;
-            }
-            attributes = self.wait_until_ready(kind, &id).await?;
-        }
-        if let Some(after_creation) = kind.after_creation {
-            after_creation(self).await?;
-        }
-        Ok(attributes)
+        self.run_steps(kind, steps).await?;
+        self.wait_until_ready(kind, id).await
     }
 
     /// Returns the physical id.
     async fn call_create(
         &mut self,
-        kind: &Kind,
+        kind: &ResourceType,
         name: &str,
         properties: &Properties,
-        is_resumed: bool,
     ) -> Result<String, AwsError> {
         let planned = self.planned_id(kind, properties).await?;
-        let Attempted { result, was_retried } = match (kind.create)(properties) {
+        let Attempted { result, was_retried } = match (kind.stack_type().calls.create)(properties) {
             None => Attempted { result: Ok(Value::Null), was_retried: false },
             // Only the receipt can show whether an earlier attempt created a resource whose id the service assigns.
             Some((operation, request)) if planned.is_none() => {
@@ -117,7 +108,7 @@ impl Worker {
             }
             Some((operation, request)) => self.attempt(kind, operation, request).await,
         };
-        let response = match (result, planned.as_ref().filter(|_| is_resumed || was_retried)) {
+        let response = match (result, planned.as_ref().filter(|_| self.is_resumed || was_retried)) {
             (Ok(response), _) => response,
             (Err(e), Some(id)) if self.describe(kind, id).await?.is_some() => {
                 tracing::info!(resource = self.resource.logical, code = %e.code, "an earlier attempt created the resource");
@@ -129,28 +120,25 @@ impl Worker {
             }
         };
         let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or(name).to_owned();
-        Ok(match kind.id {
-            Id::Created(pointer) => planned.unwrap_or_else(|| text(response.pointer(pointer))),
+        Ok(match kind.stack_type().id {
+            Id::Created(pointer) | Id::CreatedUnless(pointer, _) => {
+                planned.unwrap_or_else(|| text(response.pointer(pointer)))
+            }
             Id::Described(pointer) => text(self.describe(kind, name).await?.unwrap_or_default().pointer(pointer)),
             Id::Name | Id::Arn(_) | Id::Given(_) => planned.unwrap_or_else(|| name.to_owned()),
         })
     }
 
     /// The description of a resource; `None` if it doesn't exist, or if its type has no such operation.
-    pub async fn describe(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
-        if (kind.find)(id).is_none() {
-            return Ok(None);
-        }
+    pub async fn describe(&self, kind: &ResourceType, id: &str) -> Result<Option<Value>, AwsError> {
+        let Some(find) = &kind.find else { return Ok(None) };
         let id = &self.resolve_text(id).await?;
-        let Some((operation, request)) = (kind.find)(id) else { return Ok(None) };
-        let response = match self.call(kind, operation, request).await {
+        let response = match self.call(kind, find.operation, (find.request)(id)).await {
             Err(e) if is_missing(&e) => return Ok(None),
             result => result?,
         };
-        let parent = response.pointer(kind.description_pointer);
-        let description = parent.and_then(|parent| (kind.select)(id, parent));
-        let Some(mut description) = description else { return Ok(None) };
-        for (operation, request) in (kind.related)(&description) {
+        let Some(mut description) = find.description(id, &response) else { return Ok(None) };
+        for (operation, request) in (find.related)(&description) {
             let response = self.call(kind, operation, request).await?;
             if let (Value::Object(all), Value::Object(more)) = (&mut description, response) {
                 all.extend(more);
@@ -160,21 +148,19 @@ impl Worker {
     }
 
     /// Waits until a resource is ready, and returns its attributes. They may have secrets of dynamic references.
-    pub async fn wait_until_ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
+    pub async fn wait_until_ready(&self, kind: &ResourceType, id: &str) -> Result<Value, Stop> {
         let started = Instant::now();
-        let resolved = &self.resolve_text(id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
-        if (kind.find)(id).is_none() {
-            return Ok((kind.attributes)(resolved, &Value::Null));
-        }
+        let resolved = &self.resolve_text(id).await.map_err(|e| kind.failure(&e))?;
+        let Some(find) = &kind.find else { return Ok((kind.stack_type().attributes)(resolved, &Value::Null)) };
         loop {
-            let description = self.describe(kind, id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
+            let description = self.describe(kind, id).await.map_err(|e| kind.failure(&e))?;
             let timeout = if description.is_some() { STABILIZE_TIMEOUT } else { APPEAR_TIMEOUT };
             match description {
-                Some(description) if (kind.is_ready)(&description) => {
-                    return Ok((kind.attributes)(resolved, &description));
+                Some(description) if (find.is_ready)(&description) => {
+                    return Ok((kind.stack_type().attributes)(resolved, &description));
                 }
-                Some(description) if (kind.is_failed)(&description) => {
-                    let cause = kind.failure_pointer.and_then(|pointer| description.pointer(pointer)?.as_str());
+                Some(description) if (find.is_failed)(&description) => {
+                    let cause = find.failure_pointer.and_then(|pointer| description.pointer(pointer)?.as_str());
                     let cause = cause.map(|cause| format!(" {cause}")).unwrap_or_default();
                     return Err(Stop::Failed(format!("{id} has failed.{cause}")));
                 }
@@ -185,25 +171,30 @@ impl Worker {
     }
 
     /// See [`Stack::resource_name`].
-    pub fn name(&self, kind: &Kind, properties: &Properties) -> String {
+    pub fn name(&self, kind: &ResourceType, properties: &Properties) -> String {
         self.stack.resource_name(&self.resource, kind, properties)
     }
 }
 
 impl Stack {
     /// The name in the template, or a generated one: `STACK-RESOURCE-SUFFIX`.
-    pub fn resource_name(&self, deployed: &StackResource, kind: &Kind, properties: &Properties) -> String {
-        let given =
-            kind.naming.as_ref().and_then(|naming| breakwater_templates::text(properties.get(naming.property)?));
+    pub fn resource_name(&self, deployed: &StackResource, kind: &ResourceType, properties: &Properties) -> String {
+        let given = kind
+            .stack_type()
+            .naming
+            .as_ref()
+            .and_then(|naming| breakwater_templates::text(properties.get(naming.property)?));
         let default_naming = Naming { property: "", chars_max: 255, is_lowercase: false };
         // SNS requires the suffix.
-        let suffix = if kinds::is_set(properties, "FifoTopic") { ".fifo" } else { "" };
+        let suffix = if is_set(properties, "FifoTopic") { ".fifo" } else { "" };
         // The name of a load balancer must not begin with `internal-`.
         let stack = match kind.service {
             "elasticloadbalancing" => self.name.chars().take(BALANCER_STACK_CHARS).collect(),
             _ => self.name.clone(),
         };
-        given.unwrap_or_else(|| new_name(&stack, deployed, kind.naming.as_ref().unwrap_or(&default_naming), suffix))
+        given.unwrap_or_else(|| {
+            new_name(&stack, deployed, kind.stack_type().naming.as_ref().unwrap_or(&default_naming), suffix)
+        })
     }
 }
 

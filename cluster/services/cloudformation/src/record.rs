@@ -1,7 +1,7 @@
 //! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts;
 //! the other records are under the prefix of their account.
 
-use crate::kinds::Rollout;
+use crate::resource_types::Rollout;
 use crate::signals::{CreationPolicy, Wait};
 use crate::update_policy::UpdatePolicy;
 use breakwater_resources::StoredCaller;

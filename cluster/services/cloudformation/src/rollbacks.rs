@@ -1,9 +1,10 @@
 //! What starts or continues a rollback besides a failed resource: alarms, CancelUpdateStack, ContinueUpdateRollback.
 
-use crate::execution::{Execution, Stop};
+use crate::execution::Execution;
 use crate::prelude::*;
 use crate::request::{PASS_ROLE, PASSED_TO_SERVICE, ROLE_ARN, pass_role, set_role_keys};
 use crate::worker::POLL_INTERVAL;
+use breakwater_descriptions::stack::Stop;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -3,14 +3,12 @@
 //! A service's refusal of the resource's own tags fails the resource. If it refuses only the stack's, the resource goes
 //! without them, and its event says so.
 
-use crate::calls::{is_missing, status_reason};
-use crate::comparison::Comparison;
-use crate::execution::Stop;
-use crate::kinds::tags::{Form, TagChange, Tagging, merge_tags, read_tags};
-use crate::kinds::{Kind, Properties};
 use crate::prelude::*;
 use crate::record::ResourceDetails;
 use crate::worker::Worker;
+use breakwater_descriptions::stack::{Comparison, Properties, Stop, is_missing};
+use breakwater_descriptions::tags::{TagChange, described_tags, merge_tags, read_tags};
+use breakwater_descriptions::{Form, ResourceType, Tagging};
 use breakwater_resources::{Attempted, Tags};
 
 impl Stack {
@@ -30,10 +28,10 @@ impl Stack {
     }
 
     /// Whether a complete resource must be updated because of the stack's tags.
-    pub fn must_retag(&self, kind: &Kind, resource: &StackResource) -> bool {
+    pub fn must_retag(&self, kind: &ResourceType, resource: &StackResource) -> bool {
         let details = self.details.get(&resource.suffix);
         let is_done = !self.is_rollback() && self.has_tagged(details);
-        kind.tagging.is_some() && self.outdated_tags(details).is_some() && !is_done
+        kind.stack_tagging().is_some() && self.outdated_tags(details).is_some() && !is_done
     }
 }
 
@@ -64,10 +62,10 @@ impl Worker {
     /// Creates a resource with its tags, so that policies can require them. Returns its attributes, and a notice.
     pub async fn create_tagged(
         &mut self,
-        kind: &'static Kind,
+        kind: &'static ResourceType,
         properties: Properties,
     ) -> Result<(Value, String), Stop> {
-        let Some(tagging) = &kind.tagging else {
+        let Some(tagging) = kind.stack_tagging() else {
             return Ok((self.create_and_wait(kind, properties).await?, String::new()));
         };
         let with = |tags: &Tags| {
@@ -89,11 +87,11 @@ impl Worker {
     /// Changes the tags of a resource, and returns a notice. Sets `is_changed` once a call may have changed them.
     pub async fn update_tags(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         comparison: &Comparison,
         is_changed: &mut bool,
     ) -> Result<String, Stop> {
-        let Some(tagging) = &kind.tagging else { return Ok(String::new()) };
+        let Some(tagging) = kind.stack_tagging() else { return Ok(String::new()) };
         let [old, new] = [&comparison.old, &comparison.new].map(|properties| tagging.own(&properties.effective));
         let (of_stack, outdated) = (&self.stack.plan.tags, self.stack.outdated_tags(Some(&self.details)));
         let (all_old, all_new) =
@@ -107,20 +105,31 @@ impl Worker {
             own.added.clear();
             all.added.retain(|key, _| !new.contains_key(key));
         }
-        let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
+        let failed = |e: AwsError| kind.failure(&e);
         match self.change_tags(kind, tagging, &all, &all_old, is_changed).await {
             Err(e) if e.status < 500 && all != own => {
                 self.change_tags(kind, tagging, &own, &old, is_changed).await.map_err(failed)?;
-                Ok(without_stack_tags(&status_reason(kind, &e)))
+                Ok(without_stack_tags(&kind.status_reason(&e)))
             }
             result => result.map(|()| String::new()).map_err(failed),
+        }
+    }
+
+    async fn read_tags(&self, kind: &ResourceType, tagging: &Tagging, description: &Value) -> Result<Tags, AwsError> {
+        let Some(query) = tagging.query(kind.service) else {
+            return Ok(described_tags(description).unwrap_or_default());
+        };
+        match self.call(kind, query.operation, tagging.request_to_read(&self.resource.physical, description)).await {
+            Ok(response) => Ok(query.result(&response).as_ref().map(read_tags).unwrap_or_default()),
+            Err(e) if is_missing(&e) => Ok(Tags::new()),
+            Err(e) => Err(e),
         }
     }
 
     /// `assumed` stands in for the current tags if the service needs them, and the stack may not read them.
     async fn change_tags(
         &self,
-        kind: &Kind,
+        kind: &ResourceType,
         tagging: &Tagging,
         change: &TagChange,
         assumed: &Tags,
@@ -131,16 +140,15 @@ impl Worker {
         }
         let id = &self.resource.physical;
         let description = match self.describe(kind, id).await? {
-            None if (kind.find)(id).is_some() && self.stack.is_rollback() => return Ok(()),
-            None if (kind.find)(id).is_some() => {
+            None if kind.find.is_some() && self.stack.is_rollback() => return Ok(()),
+            None if kind.find.is_some() => {
                 return Err(AwsError::new("NotFound", 404, format!("{id} not found.")));
             }
             description => description.unwrap_or_default(),
         };
         let current = match tagging.form {
-            Form::Set(read) => match self.call(kind, read, (tagging.resource)(id, &description)).await {
-                Ok(response) => read_tags(&response["TagSet"]),
-                Err(e) if is_missing(&e) => Tags::new(),
+            Form::Set => match self.read_tags(kind, tagging, &description).await {
+                Ok(tags) => tags,
                 Err(e) if e.status == 403 => assumed.clone(),
                 Err(e) => return Err(e),
             },

@@ -5,7 +5,7 @@ use crate::evaluation::read_template;
 use crate::prelude::*;
 use crate::request::{TEMPLATE_URL, set_key};
 use crate::resource_import::identifiers;
-use crate::{change_sets, kinds, request};
+use crate::{change_sets, request, resource_types};
 use breakwater_templates::Template;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -130,7 +130,7 @@ impl ResourceOperation for GetTemplateSummary {
             let names = template.resources.values().filter(|resource| resource.kind == kind);
             names.map(|resource| resource.name.clone()).collect::<Vec<String>>()
         };
-        let unknown = template.resources.values().filter(|resource| !kinds::is_supported(&template, resource));
+        let unknown = template.resources.values().filter(|resource| !resource_types::is_supported(&template, resource));
         let unknown: BTreeSet<&str> = unknown.map(|resource| resource.kind.as_str()).collect();
         let mut response = summary(&template);
         response["Parameters"] = parameters.collect();

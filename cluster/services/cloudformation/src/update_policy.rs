@@ -1,10 +1,9 @@
 //! The `UpdatePolicy` of an Auto Scaling group. That of other types has no effect.
 
-use crate::comparison::Comparison;
-use crate::execution::Stop;
-use crate::kinds::{Effect, GROUP};
 use crate::prelude::*;
+use crate::resource_types::GROUP_TYPE;
 use crate::signals::{Quorum, check_members, duration_s, whole_number};
+use breakwater_descriptions::stack::{Comparison, Effect, Stop};
 use breakwater_templates::{Resource, Scope, flag, text};
 use serde::Serialize;
 
@@ -83,7 +82,7 @@ impl RollingPolicy {
 
 impl UpdatePolicy {
     pub fn evaluate(scope: &Scope<'_>, resource: &Resource) -> Result<UpdatePolicy, Stop> {
-        let policy = resource.update_policy.as_ref().filter(|_| resource.kind == GROUP.name);
+        let policy = resource.update_policy.as_ref().filter(|_| resource.kind == GROUP_TYPE);
         let policy = policy.map(|policy| scope.resolve(policy)).transpose()?.flatten();
         policy.map_or(Ok(UpdatePolicy::default()), |policy| UpdatePolicy::read(&policy))
     }

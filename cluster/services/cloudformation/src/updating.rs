@@ -1,23 +1,21 @@
 //! Updates a resource in place.
 
-use crate::calls::{is_missing, status_reason};
-use crate::comparison::Comparison;
-use crate::execution::Stop;
-use crate::kinds::tags::Form;
-use crate::kinds::{Effect, Kind, Properties, Update};
 use crate::prelude::*;
+use crate::resource_types::lifecycle;
 use crate::worker::Worker;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Change, Comparison, Effect, Properties, Stop, Update, Work, is_missing};
 use breakwater_resources::Attempted;
 
 impl Worker {
     pub async fn update(
         mut self,
-        kind: &'static Kind,
+        kind: &'static ResourceType,
         mut comparison: Comparison,
         mut properties: Properties,
     ) -> Result<(), Stop> {
         let resource = &self.resource;
-        let notice = if self.stack.is_rollback() {
+        let mut notice = if self.stack.is_rollback() {
             // A rollback never replaces a resource, and records what it can't restore: a promoted replica stays
             // promoted.
             let names: Vec<&str> = comparison.with(Effect::Refused).collect();
@@ -44,19 +42,15 @@ impl Worker {
         let is_partial = !resource.status.ends_with("_COMPLETE");
         self.begin_tagging();
         self.begin("UPDATE_IN_PROGRESS").await?;
-        let (mut is_changed, mut is_retagged, mut notice) = (is_partial, false, notice);
+        let mut change = Change { comparison, is_partial, is_changed: is_partial };
+        let mut is_retagged = false;
         // Tags are first, so that nothing has to be undone if the stack may not change them.
-        let tagged = self.update_tags(kind, &comparison, &mut is_retagged).await;
-        let outcome = match (tagged.map(|of_tags| notice = format!("{notice} {of_tags}")), kind.handler) {
-            (Err(stop), _) => Err(stop),
-            (Ok(()), Some(handler)) => {
-                is_changed = true;
-                handler.update(&mut self, &comparison).await
+        let outcome = match self.update_tags(kind, &change.comparison, &mut is_retagged).await {
+            Ok(of_tags) => {
+                notice = format!("{notice} {of_tags}");
+                lifecycle(kind).update(&mut self, &mut change).await
             }
-            (Ok(()), None) => match kind.around_update {
-                Some(around_update) => around_update(&mut self, &mut comparison, is_partial, &mut is_changed).await,
-                None => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
-            },
+            Err(stop) => Err(stop),
         };
         let outcome = match outcome {
             Ok(attributes) => self.concealed_attributes(kind, &properties, attributes).await,
@@ -66,9 +60,9 @@ impl Worker {
             return Err(Stop::Retry);
         }
         // Also after a failure, so that the rollback undoes a partial update.
-        if outcome.is_ok() || is_changed {
+        if outcome.is_ok() || change.is_changed {
             self.resource.properties = Value::Object(properties).to_string();
-        } else if let Some(name) = kind.tagging.as_ref().filter(|_| is_retagged).map(|tagging| tagging.property()) {
+        } else if let Some(name) = kind.stack_tagging().filter(|_| is_retagged).map(|tagging| tagging.property()) {
             let mut stored = self.resource.properties();
             stored.remove(name);
             stored.extend(properties.remove_entry(name));
@@ -94,19 +88,15 @@ impl Worker {
         self.set_status("UPDATE_COMPLETE", "Resource skipped during UpdateRollback").await
     }
 
-    /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
-    pub async fn apply(
-        &self,
-        kind: &Kind,
-        comparison: &Comparison,
-        is_partial: bool,
-        is_changed: &mut bool,
-    ) -> Result<Value, Stop> {
-        let (id, failed) = (&self.resource.physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
-        let are_tags_sent = kind.tagging.as_ref().is_some_and(|tagging| tagging.form != Form::Group);
-        if comparison.with(Effect::InPlace).all(|name| name == "Tags" && are_tags_sent) {
-            return Ok(serde_json::from_str(&self.resource.attributes).unwrap_or_default());
+    /// Makes the type's calls for what differs, and returns the attributes.
+    pub async fn apply(&self, change: &mut Change) -> Result<Value, Stop> {
+        if !change.needs_calls() {
+            return Ok(self.attributes());
         }
+        let kind = change.kind();
+        let id = &self.resource.physical;
+        let failed = |e: AwsError| kind.failure(&e);
+        let Change { ref comparison, is_partial, ref mut is_changed } = *change;
         if is_partial {
             // An earlier call may still be in progress. If the resource has failed, the calls below may repair it.
             if let Err(Stop::Retry) = self.wait_until_ready(kind, id).await {
@@ -124,7 +114,7 @@ impl Worker {
             token: format!("{}-{}", self.stack.id, self.stack.started_unix_ms),
             is_rollback: self.stack.is_rollback(),
         };
-        if let Some((operation, request)) = (kind.lookup)(&update) {
+        if let Some((operation, request)) = (kind.stack_type().calls.lookup)(&update) {
             match self.call_pages(kind, operation, request).await {
                 Ok(response) => update.response = response,
                 // S3 reports a setting that a bucket doesn't have as an error.
@@ -132,7 +122,7 @@ impl Worker {
                 Err(e) => return Err(failed(e)),
             }
         }
-        for step in self.unique((kind.update)(&update)) {
+        for step in self.unique((kind.stack_type().calls.update)(&update)) {
             let is_removal =
                 ["Delete", "Deregister", "Detach", "Remove"].iter().any(|verb| step.operation.starts_with(verb));
             let Attempted { result, was_retried } = self.call_step(kind, &step).await;
@@ -148,12 +138,6 @@ impl Worker {
                 _ => *is_changed = true,
             }
             self.wait_until_ready(kind, id).await?;
-        }
-        if (kind.after_update)(&update, &update.description).is_some() {
-            let description = self.describe(kind, id).await.map_err(failed)?.unwrap_or_default();
-            for step in self.unique((kind.after_update)(&update, &description)) {
-                self.call_step(kind, &step).await.result.map_err(failed)?;
-            }
         }
         self.wait_until_ready(kind, id).await
     }

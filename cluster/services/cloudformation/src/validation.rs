@@ -2,9 +2,10 @@
 
 use crate::context::template_error;
 use crate::environment::{Environment, RegionState};
-use crate::kinds::{self, Kind};
 use crate::prelude::*;
 use crate::record::STACK_TYPE;
+use crate::resource_types;
+use breakwater_descriptions::ResourceType;
 use breakwater_templates::{References, Resource, Scope, Template, TemplateError, Values};
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ pub fn check(
     let applies = |condition: &Option<String>| scope.holds(condition.as_deref()) != Ok(false);
     let active = Vec::from_iter(template.resources.values().filter(|resource| applies(&resource.condition)));
     let unknown: BTreeSet<&str> =
-        active.iter().filter(|one| !kinds::is_supported(template, one)).map(|one| one.kind.as_str()).collect();
+        active.iter().filter(|one| !resource_types::is_supported(template, one)).map(|one| one.kind.as_str()).collect();
     if !unknown.is_empty() {
         let unknown = Vec::from_iter(unknown).join(", ");
         return Err(invalid(format!("Template format error: Unrecognized resource types: [{unknown}]")));
@@ -38,8 +39,8 @@ pub fn check(
     }
     check_references(template, &scope, &of_resources, "Resources")?;
     for resource in &active {
-        let Some(kind) = kinds::find(&resource.kind) else { continue };
-        (kind.check)(&or_default(scope.properties(resource))?).map_err(invalid)?;
+        let Some(kind) = resource_types::find(&resource.kind) else { continue };
+        (kind.stack_type().rules.check)(&or_default(scope.properties(resource))?).map_err(invalid)?;
         check_policies(&scope, kind, resource, is_stored)?;
     }
     let mut of_outputs = References::default();
@@ -49,7 +50,7 @@ pub fn check(
     }
     check_references(template, &scope, &of_outputs, "Outputs")?;
     for (name, attribute) in environment.unknown_attributes.take() {
-        let kind = template.resources.get(&name).and_then(|resource| kinds::find(&resource.kind));
+        let kind = template.resources.get(&name).and_then(|resource| resource_types::find(&resource.kind));
         if kind.is_some_and(|kind| !may_have_attribute(stack, kind, &attribute)) {
             return Err(invalid(format!(
                 "Template error: resource {name} does not support attribute type {attribute} in Fn::GetAtt"
@@ -88,13 +89,18 @@ fn check_references(
     }
 }
 
-fn check_policies(scope: &Scope<'_>, kind: &Kind, resource: &Resource, is_stored: bool) -> Result<(), AwsError> {
+fn check_policies(
+    scope: &Scope<'_>,
+    kind: &ResourceType,
+    resource: &Resource,
+    is_stored: bool,
+) -> Result<(), AwsError> {
     let deletion = match &resource.deletion_policy {
         _ if resource.has_function_as_policy() => scope.policies(resource).map_err(template_error)?.deletion,
         Some(Value::String(policy)) if !is_stored => policy.clone(),
         _ => return Ok(()),
     };
-    match deletion == "Snapshot" && !kind.has_snapshots {
+    match deletion == "Snapshot" && !kind.stack_type().deletion.has_snapshots {
         true => Err(invalid(format!(
             "Template error: resource type {} does not support deletion policy Snapshot",
             resource.kind
@@ -104,13 +110,13 @@ fn check_policies(scope: &Scope<'_>, kind: &Kind, resource: &Resource, is_stored
 }
 
 /// The schemas don't list all attributes, so the name of any property passes too.
-fn may_have_attribute(stack: &Stack, kind: &Kind, attribute: &str) -> bool {
-    if kind.handler.is_some() {
+fn may_have_attribute(stack: &Stack, kind: &ResourceType, attribute: &str) -> bool {
+    if resource_types::has_any_attributes(kind) {
         return kind.name != STACK_TYPE || attribute.starts_with("Outputs.");
     }
     let first = attribute.split('.').next().unwrap_or_default();
     kind.schema().read_only.iter().any(|name| name == first)
         || kind.schema().properties.contains_key(first)
-        || (kind.attributes)("", &Value::Null).get(attribute).is_some()
-        || (kind.derived_attributes)("", &stack.scope).get(attribute).is_some()
+        || (kind.stack_type().attributes)("", &Value::Null).get(attribute).is_some()
+        || (kind.stack_type().derived_attributes)("", &stack.scope).get(attribute).is_some()
 }

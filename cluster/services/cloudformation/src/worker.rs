@@ -3,14 +3,14 @@
 //! Only the execution writes the stack's record. Workers send it their resource, and wait until that is stored.
 
 mod delivery;
-
-pub use delivery::is_transient;
+mod work;
 
 use crate::building::new_suffix;
-use crate::execution::{Execution, Stop};
+use crate::execution::Execution;
 use crate::masking;
 use crate::prelude::*;
 use crate::record::ResourceDetails;
+use breakwater_descriptions::stack::Stop;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -52,6 +52,8 @@ pub struct Worker {
     /// The resource as it was when the work began.
     original: Replaced,
     is_replaced: bool,
+    /// Whether an earlier attempt may have created the resource.
+    pub is_resumed: bool,
     /// A fault point has ended the worker. It makes no further call, and stores nothing.
     is_ended: AtomicBool,
     index: usize,
@@ -187,6 +189,7 @@ impl Workers {
             stack: self.stack.clone(),
             original: (resource.clone(), details.clone()),
             is_replaced: false,
+            is_resumed: false,
             is_ended: AtomicBool::new(false),
             details,
             resource,

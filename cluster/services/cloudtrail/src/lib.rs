@@ -7,6 +7,7 @@ mod errors;
 pub mod exports;
 mod lookup_events;
 mod prelude;
+mod resource_types;
 mod selectors;
 mod shapes;
 mod start;
@@ -15,6 +16,7 @@ mod tags;
 mod trails;
 
 pub use context::Context;
+pub use resource_types::DESCRIPTION;
 pub use selectors::fuzz_event_selectors;
 pub use start::start;
 

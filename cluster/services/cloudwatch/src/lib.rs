@@ -17,6 +17,7 @@ mod metric;
 mod period;
 mod prelude;
 mod put_metric_data;
+mod resource_types;
 mod search;
 mod start;
 mod statistic;
@@ -28,6 +29,7 @@ pub use alarms::instance_actions::PlanInstanceAction;
 pub use alarms::record::{ALARM, ALARMS, Alarm, State};
 pub use alarms::rule::Rule;
 pub use context::Context;
+pub use resource_types::DESCRIPTION;
 pub use search::Search;
 pub use start::start;
 

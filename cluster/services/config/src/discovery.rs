@@ -1,31 +1,22 @@
 //! Reads the current configurations of resources from their services.
 
-pub mod json;
+mod json;
 mod reader;
 
 use crate::prelude::*;
-use crate::record::{Item, Relationship, Status};
-use crate::resource_types::{Draft, Link, Resource, ResourceType, Target};
-use breakwater_resources::Client;
+use crate::record::{Item, Status};
+use crate::recorded_types::RecordedType;
+use breakwater_descriptions::Resource;
+use breakwater_descriptions::config::{ConfigType, Draft, Link, Relationship, Target};
+use breakwater_descriptions::json::{camel_case, select, text_at, texts, unix_ms};
+use breakwater_descriptions::tags::described_tags;
+use breakwater_resources::{Client, Tags};
 use breakwater_types::{Formats, Scope, formats};
-use json::{select, texts};
-use reader::OptionalReader;
+use reader::{OptionalReader, Role};
 use std::collections::HashSet;
 
 /// The supplementary entry with the operations that the role wasn't allowed, and whose results the item lacks.
 pub const DENIED_OPERATIONS: &str = "DeniedOperations";
-
-/// Reads a list of tags in the spelling of any service.
-fn tags(tag_list: &Value) -> BTreeMap<String, String> {
-    let text = |tag: &Value, names: [&str; 2]| names.iter().find_map(|name| tag[*name].as_str()).map(str::to_owned);
-    let tag = |tag: &Value| Some((text(tag, ["Key", "TagKey"])?, text(tag, ["Value", "TagValue"]).unwrap_or_default()));
-    tag_list.as_array().into_iter().flatten().filter_map(tag).collect()
-}
-
-/// Returns the string at a path that isn't empty.
-fn text_at(value: &Value, path: &str) -> Option<String> {
-    texts(value, path).first().filter(|_| !path.is_empty()).map(|text| (*text).to_owned())
-}
 
 fn relationship(link: &Link, element: &Value) -> Option<Relationship> {
     Some(Relationship {
@@ -60,24 +51,28 @@ impl Scanner<'_> {
     }
 
     /// Reads all resources of a type.
-    pub async fn scan(&self, kind: &ResourceType) -> Result<Discovered, AwsError> {
+    pub async fn scan(&self, kind: &RecordedType) -> Result<Discovered, AwsError> {
         let mut discovered = Discovered::default();
-        if !kind.is_original && !self.is_upgraded() {
+        if !kind.item.is_original && !self.is_upgraded() {
             return Ok(discovered);
         }
-        let mut optional = OptionalReader::new(self.client);
-        let Some(list) = kind.list else {
-            discovered.items.extend(self.read_item(kind, json!({}), self.scope.account.as_str(), &mut optional).await?);
+        let role = Role(self.client);
+        let mut optional = OptionalReader::new(&role);
+        let Some(listing) = &kind.listing else {
+            let account = self.scope.account.as_str();
+            discovered
+                .items
+                .extend(self.read_item(kind, json!({}), Ids { own: account, item: account }, &mut optional).await?);
             return Ok(discovered);
         };
-        for listed in reader::matches(self.client, list, Resource::NONE).await? {
-            let id = texts(&listed, kind.id).first().map(|id| (*id).to_owned());
-            let id = id.ok_or_else(|| AwsError::internal(format!("{} without an id", kind.name)))?;
-            match self.read_item(kind, listed, &id, &mut optional).await {
+        for listed in listing.all(&role).await? {
+            let own = listing.id_of(&listed)?.to_owned();
+            let item = kind.item.id.and_then(|path| text_at(&listed, path)).unwrap_or_else(|| own.clone());
+            match self.read_item(kind, listed, Ids { own: &own, item: &item }, &mut optional).await {
                 Ok(item) => discovered.items.extend(item),
                 // The resource's own policy may deny the recorder access.
                 Err(e) if e.status < 500 => {
-                    discovered.denied.insert(id);
+                    discovered.denied.insert(item);
                     discovered.error = Some(e);
                 }
                 Err(e) => return Err(e),
@@ -89,63 +84,73 @@ impl Scanner<'_> {
     /// Returns None if the resource was deleted after it was listed.
     async fn read_item(
         &self,
-        kind: &ResourceType,
+        kind: &RecordedType,
         listed: Value,
-        id: &str,
+        ids: Ids<'_>,
         optional: &mut OptionalReader<'_>,
     ) -> Result<Option<Item>, AwsError> {
-        let described = match kind.describe {
-            Some(query) => reader::read(self.client, query, Resource { id, arn: "", description: &listed }).await?,
+        let role = Role(self.client);
+        let service = kind.described.service;
+        let described = match kind.describe() {
+            Some(find) => find.read(&role, service, ids.own).await?,
             None => Some(listed),
         };
         let Some(configuration) = described else { return Ok(None) };
-        let arn = arn(self.scope, kind, id, &configuration);
-        let mut draft = Draft { configuration, now_unix_ms: self.now_unix_ms, ..Draft::default() };
-        let resource = Resource { id, arn: &arn, description: &draft.configuration };
-        for (name, query) in kind.supplementary {
-            draft.supplementary.extend(reader::read(self.client, *query, resource).await?.map(|entry| (*name, entry)));
-        }
-        let tag_list = match kind.tags {
-            Some(query) => Some(reader::read(self.client, query, resource).await?.unwrap_or_default()),
-            None => None,
+        let arn = match kind.item.arn_prefix {
+            Some(prefix) => self.scope.arn(service, &format!("{prefix}{}", ids.item)),
+            None => kind.described.arn_of(self.scope, ids.own, &configuration).unwrap_or_else(|| ids.item.to_owned()),
         };
+        let mut draft = Draft { configuration, now_unix_ms: self.now_unix_ms, ..Draft::default() };
+        let resource = Resource { id: ids.item, description: &draft.configuration };
+        for (name, query) in kind.item.supplementary {
+            draft.supplementary.extend(query.read(&role, (query.request)(resource)).await?.map(|entry| (*name, entry)));
+        }
+        optional.denied.clear();
+        let mut tags = None;
+        if let Some(tagging) = &kind.described.tagging {
+            match tagging.read(&role, service, ids.own, &draft.configuration).await {
+                Ok(read) => tags = Some(read),
+                Err(e) if kind.fails_recorder(&e) => return Err(e),
+                Err(_) => optional.denied.extend(tagging.query(service).map(|query| query.operation)),
+            }
+        }
         let is_upgraded = self.is_upgraded();
         if is_upgraded {
-            read_optional(kind, (id, &arn), &mut draft, optional).await?;
+            read_optional(kind.item, ids.item, &mut draft, optional).await?;
         }
-        Ok(Some(into_item(kind, (id, arn), draft, tag_list, is_upgraded)))
+        Ok(Some(into_item(kind, (ids.item, arn), draft, tags, is_upgraded)))
     }
 }
 
-fn arn(scope: &Scope, kind: &ResourceType, id: &str, description: &Value) -> String {
-    text_at(description, kind.arn).unwrap_or_else(|| match kind.list {
-        Some(list) if !kind.arn_prefix.is_empty() => scope.arn(list.service, &format!("{}{id}", kind.arn_prefix)),
-        _ => id.to_owned(),
-    })
+/// A resource's id in its service, and that of its item. They differ if the former can be changed or used again.
+#[derive(Clone, Copy)]
+struct Ids<'i> {
+    own: &'i str,
+    item: &'i str,
 }
 
-/// Without a list of tags, the item has those of its configuration.
+/// If the tags weren't read, the item has those of its configuration.
 fn into_item(
-    kind: &ResourceType,
+    kind: &RecordedType,
     (id, arn): (&str, String),
     draft: Draft,
-    tag_list: Option<Value>,
+    tags: Option<Tags>,
     is_upgraded: bool,
 ) -> Item {
     let Draft { configuration, supplementary, relationships, now_unix_ms } = draft;
-    let own_tags = ["TagList", "Tags", "TagSet"].iter().find_map(|member| configuration.get(member));
-    let zone = if kind.zone.is_empty() { Some("Regional".to_owned()) } else { text_at(&configuration, kind.zone) };
-    let stored = |value| stored_form(kind, value, is_upgraded);
+    let [name, created, zone] = kind.listing.map_or([""; 3], |listing| [listing.name, listing.created, listing.zone]);
+    let zone = if zone.is_empty() { Some("Regional".to_owned()) } else { text_at(&configuration, zone) };
+    let stored = |value| stored_form(kind.item, value, is_upgraded);
     Item {
         kind: kind.name.to_owned(),
         id: id.to_owned(),
-        name: text_at(&configuration, kind.name_path).unwrap_or_else(|| id.to_owned()),
+        name: text_at(&configuration, name).unwrap_or_else(|| id.to_owned()),
         arn,
         zone: zone.unwrap_or_default(),
         status: Status::Changed,
         captured_unix_ms: now_unix_ms,
-        created_unix_ms: configuration.pointer(kind.created).and_then(json::unix_ms),
-        tags: tag_list.as_ref().or(own_tags).map(tags).unwrap_or_default(),
+        created_unix_ms: configuration.pointer(created).and_then(unix_ms),
+        tags: tags.or_else(|| described_tags(&configuration)).unwrap_or_default(),
         supplementary: supplementary.into_iter().map(|(name, entry)| (name.to_owned(), stored(entry))).collect(),
         configuration: stored(configuration),
         relationships,
@@ -155,14 +160,13 @@ fn into_item(
 
 /// Adds the extras and the relationships of a type to a draft.
 async fn read_optional(
-    kind: &ResourceType,
-    (id, arn): (&str, &str),
+    kind: &ConfigType,
+    id: &str,
     draft: &mut Draft,
     reader: &mut OptionalReader<'_>,
 ) -> Result<(), AwsError> {
-    reader.denied.clear();
     for (position, (target, source)) in kind.extras.iter().enumerate() {
-        let resource = Resource { id, arn, description: &draft.configuration };
+        let resource = Resource { id, description: &draft.configuration };
         let Some(value) = reader.source(position, *source, resource).await? else { continue };
         let Value::Object(members) = &mut draft.configuration else { continue };
         match target {
@@ -177,7 +181,7 @@ async fn read_optional(
         }
     }
     for (position, link) in (kind.extras.len()..).zip(kind.links) {
-        let resource = Resource { id, arn, description: &draft.configuration };
+        let resource = Resource { id, description: &draft.configuration };
         let elements = reader.source(position, link.source, resource).await?.unwrap_or_default();
         draft.relationships.extend(select(&elements, "/*").into_iter().filter_map(|one| relationship(link, one)));
     }
@@ -191,30 +195,16 @@ async fn read_optional(
 }
 
 /// Converts a configuration or a supplementary entry from the form of an API to that of an item.
-fn stored_form(kind: &ResourceType, mut value: Value, is_upgraded: bool) -> String {
+fn stored_form(kind: &ConfigType, mut value: Value, is_upgraded: bool) -> String {
     json::remove_members(&mut value, kind.volatile);
     if !kind.is_original {
         json::format_times(&mut value);
     }
     if !kind.keeps_spelling {
-        value = json::camel_case(value);
+        value = camel_case(value);
     }
     if is_upgraded {
         json::add_synonyms(&mut value, kind.synonyms);
     }
     value.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tags_are_read_in_each_spelling() {
-        let read = tags(&json!([{"Key": "a", "Value": "1"}, {"TagKey": "b", "TagValue": "2"}, {"Key": "c"}]));
-        assert_eq!(
-            read,
-            [("a", "1"), ("b", "2"), ("c", "")].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
-        );
-    }
 }

@@ -6,7 +6,7 @@ use crate::managed_rules::{self, ManagedRule, Subject};
 use crate::prelude::*;
 use crate::proactive;
 use crate::record::{Compliance, Item, Rule, Status};
-use crate::resource_types::ACCOUNT_TYPE;
+use crate::recorded_types::ACCOUNT_TYPE;
 use breakwater_guard_language::{self as guard, Policy};
 use breakwater_resources::Budget;
 use breakwater_types::Scope;

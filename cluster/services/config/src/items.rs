@@ -3,7 +3,7 @@
 use crate::context::ITEMS_API;
 use crate::prelude::*;
 use crate::record::{Compliance, Item, Relationship, Rule, Status};
-use crate::resource_types::ACCOUNT_TYPE;
+use crate::recorded_types::ACCOUNT_TYPE;
 use breakwater_resources::{Blob, ListQuery, list};
 use breakwater_types::Scope;
 use md5::{Digest, Md5};

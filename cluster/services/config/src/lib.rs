@@ -16,6 +16,7 @@ mod packs;
 mod prelude;
 mod proactive;
 pub mod record;
+mod recorded_types;
 mod recorder;
 mod remediation;
 mod resource_types;
@@ -28,6 +29,7 @@ mod writer;
 
 pub use admission::Readers;
 pub use context::Context;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

@@ -31,7 +31,7 @@ mod table {
     pub(super) use super::subject::{Subject, Test, Test::*};
     pub(super) use super::{ManagedRule, Parameter, number, rule, text};
 
-    pub const ACCOUNT: &[&str] = &[crate::resource_types::ACCOUNT_TYPE];
+    pub const ACCOUNT: &[&str] = &[crate::recorded_types::ACCOUNT_TYPE];
     pub const BUCKET: &[&str] = &["AWS::S3::Bucket"];
     pub const DATABASE: &[&str] = &["AWS::RDS::DBInstance"];
     pub const INSTANCE: &[&str] = &["AWS::EC2::Instance"];

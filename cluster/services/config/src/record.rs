@@ -9,6 +9,7 @@
 //! | `history/TYPE/TIME/ID` | [`Item`]: a copy that waits for its history file |
 //! | `history-status`, `stream-status`, `retention` | see `delivery::history`, `notifications` and `retention` |
 
+pub use breakwater_descriptions::config::Relationship;
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -139,17 +140,6 @@ pub struct Item {
     pub relationships: Vec<Relationship>,
     /// The management calls that led to this state, oldest first.
     pub causes: Vec<Cause>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Relationship {
-    /// For example, `Is attached to Instance`.
-    pub name: String,
-    pub kind: String,
-    /// Empty if only the related resource's name is known.
-    pub resource_id: String,
-    /// Empty if only its id is known.
-    pub resource_name: String,
 }
 
 /// A management call that changed a resource.

@@ -4,7 +4,7 @@ use crate::delivery::published_item;
 use crate::items::{describe_item, is_newest};
 use crate::prelude::*;
 use crate::record::{Item, Status};
-use crate::resource_types::ACCOUNT_TYPE;
+use crate::recorded_types::ACCOUNT_TYPE;
 use breakwater_config_queries::{Query, QueryError, Results};
 use breakwater_resources::{Budget, Evaluator, Limits, evaluate};
 use breakwater_types::Scope;

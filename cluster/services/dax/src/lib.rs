@@ -14,6 +14,7 @@ mod kinds;
 mod parameter_groups;
 mod prelude;
 mod record;
+mod resource_types;
 mod scaling;
 mod start;
 mod subnet_groups;
@@ -22,6 +23,7 @@ mod tasks;
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

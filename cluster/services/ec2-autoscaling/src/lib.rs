@@ -16,12 +16,14 @@ mod planner;
 mod prelude;
 mod records;
 mod recurrence;
+mod resource_types;
 mod tasks;
 mod tracking_alarms;
 
 pub use context::{Context, HostProbe, Parts};
 pub use lookup::{GroupInstance, GroupSummary, Groups};
 pub use recurrence::Recurrence;
+pub use resource_types::DESCRIPTION;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_metrics::{Batcher, MetricSender};

@@ -19,6 +19,7 @@ mod kinds;
 mod launch_templates;
 mod networks;
 mod operation;
+mod resource_types;
 mod snapshots;
 mod store;
 mod tags;
@@ -29,6 +30,7 @@ pub use filters::fuzz_ec2_filter;
 pub use instances::fuzz_key_pair;
 pub use launch_templates::merge_launch_template;
 pub use networks::{BalancerInterface, balancer_role_arn};
+pub use resource_types::DESCRIPTION;
 pub use store::{Store, VERSION_KEY};
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

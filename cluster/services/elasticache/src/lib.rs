@@ -32,6 +32,7 @@ mod parameters;
 mod prelude;
 mod record;
 mod resharding;
+mod resource_types;
 mod restore;
 mod scaling;
 mod shards;
@@ -50,6 +51,7 @@ mod validation;
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

@@ -20,6 +20,7 @@ pub mod instance_protocol;
 mod lifecycle;
 mod names;
 mod platforms;
+mod resource_types;
 mod storage;
 mod tags;
 mod templates;
@@ -35,6 +36,7 @@ use breakwater_types::formats;
 use environments::{ENVIRONMENT, ENVIRONMENT_BY_ID, InstanceRequests};
 use errors::invalid;
 use futures::future::BoxFuture;
+pub use resource_types::DESCRIPTION;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 

@@ -23,6 +23,7 @@ mod networking;
 mod nodes;
 mod publishing;
 mod records;
+mod resource_types;
 mod rules;
 mod security_policies;
 mod tags;
@@ -33,6 +34,7 @@ mod tasks;
 pub use certificate_requests::CertificateRequests;
 pub use context::Context;
 pub use health::TargetHealth;
+pub use resource_types::DESCRIPTION;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_metrics::{Batcher, MetricSender};

@@ -14,6 +14,7 @@ mod definition;
 mod experiment;
 mod experiments;
 mod parameters;
+mod resource_types;
 mod safety_lever;
 mod store;
 mod tags;
@@ -25,6 +26,7 @@ mod tests;
 mod validation;
 
 pub use parameters::fuzz_action_parameter;
+pub use resource_types::DESCRIPTION;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_faults_contract::hosts::FaultController;

@@ -21,6 +21,7 @@ pub mod passwords;
 mod pem;
 mod policies;
 mod prelude;
+mod resource_types;
 pub mod roles;
 pub mod root_user;
 pub mod saml_providers;
@@ -35,6 +36,7 @@ mod usage;
 mod user_credentials;
 mod users;
 
+pub use resource_types::DESCRIPTION;
 pub use shapes::{key_id, unique_id};
 pub use store::Context;
 pub use user_credentials::fuzz_pem;

@@ -13,6 +13,7 @@ mod exports;
 mod feed;
 mod filters;
 mod findings;
+mod resource_types;
 mod scanner;
 mod scans;
 mod store;
@@ -20,6 +21,7 @@ mod tags;
 mod vulnerabilities;
 
 pub use criteria::fuzz_criteria;
+pub use resource_types::DESCRIPTION;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_compute_contract::View;

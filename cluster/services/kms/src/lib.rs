@@ -14,6 +14,7 @@ mod macs;
 mod on_key;
 mod policies;
 mod prelude;
+mod resource_types;
 mod rotation;
 mod shapes;
 mod signing;
@@ -22,6 +23,7 @@ mod tags;
 mod tasks;
 
 pub use context::Context;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service, entry};

@@ -25,6 +25,7 @@ mod parameter_groups;
 mod passwords;
 mod peers;
 mod prelude;
+mod resource_types;
 mod snapshots;
 mod start;
 mod subnet_groups;
@@ -38,6 +39,7 @@ pub use context::Context;
 pub use health::degraded;
 pub use parameter_groups::formula;
 pub use peers::serve_admin;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use api::invalid_combination;

@@ -14,6 +14,7 @@ mod passwords;
 mod policies;
 mod prelude;
 mod record;
+mod resource_types;
 mod rotation;
 mod secret;
 mod secrets;
@@ -27,6 +28,7 @@ mod versions;
 pub use context::Context;
 pub use functions::{Databases, Functions, Login};
 pub use managed::ManagedSecret;
+pub use resource_types::DESCRIPTION;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};

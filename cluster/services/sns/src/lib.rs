@@ -24,6 +24,7 @@ mod protocols;
 mod publish;
 mod queues;
 mod record;
+mod resource_types;
 mod retry_policy;
 mod service_message;
 mod signing;
@@ -35,6 +36,7 @@ mod topics;
 mod undelivered;
 
 pub use context::Context;
+pub use resource_types::DESCRIPTION;
 pub use retry_policy::fuzz_retry_policy;
 pub use service_message::{Publisher, Rejection, ServiceMessage};
 pub use start::{Settings, start};

@@ -16,6 +16,7 @@ mod parameters;
 mod patching;
 mod prelude;
 mod rate_control;
+mod resource_types;
 mod sessions;
 mod start;
 mod tags;
@@ -27,6 +28,7 @@ mod windows;
 pub use context::Context;
 pub use parameters::put::must_match;
 pub use patching::fuzz_patch_rules;
+pub use resource_types::DESCRIPTION;
 pub use start::{Parts, start};
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

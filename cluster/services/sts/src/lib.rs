@@ -13,10 +13,16 @@ mod session;
 mod target;
 
 use breakwater_aws::{AwsError, Call, Identity, OperationEntry, Protocol, Service, entry};
+use breakwater_descriptions::ServiceDescription;
 use breakwater_federation::Refused;
 use breakwater_guard::records::{Kind, Role, User, key, read};
 use breakwater_iam::Context;
 use breakwater_iam::issuers::invalid_token;
+
+pub static DESCRIPTION: ServiceDescription = ServiceDescription {
+    undescribed: &[("federated-user", "It is the name of a session."), ("role", "IAM describes it.")],
+    ..ServiceDescription::new("sts", "AWS Security Token Service")
+};
 
 #[inline(never)]
 pub fn service() -> &'static Service<Context> {

@@ -75,6 +75,7 @@ impl Base {
             gateway: gateway.clone(),
             vpcs: Default::default(),
             api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
+            direct_reads: Arc::default(),
             mounts: Default::default(),
         });
         Ok(Base { platform, tables, spool, gateway, controller })

@@ -2,13 +2,12 @@
 
 use crate::environment::{Environment, RegionState};
 use crate::evaluation::evaluate;
-use crate::execution::Stop;
-use crate::kinds::Properties;
 use crate::prelude::*;
 use crate::record::Output;
 use crate::signals::CreationPolicy;
 use crate::update_policy::UpdatePolicy;
 use crate::{metadata, outputs};
+use breakwater_descriptions::stack::{Properties, Stop};
 use breakwater_templates::{Budget, Policies, Resource, Scope, Template, TemplateError, Values};
 
 /// The limit of all resource properties of a stack. A record also holds those of replaced resources.

@@ -3,15 +3,15 @@
 use super::differences::{Comparer, Difference, ec2_spelling, tag_differences};
 use super::reading::{Reading, is_readable};
 use super::records::{ResourceDrift, ResourceStatus};
-use crate::calls::status_reason;
 use crate::environment::mirrored;
 use crate::evaluation::evaluate;
-use crate::kinds::tags::{merge_tags, tag_list};
-use crate::kinds::{self, Kind, Properties};
 use crate::masking::{masked, secret_attributes, secrets_of};
 use crate::prelude::*;
-use crate::properties::{Interpreted, is_reference};
+use crate::resource_types;
 use breakwater_aws::Principal;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Interpreted, Properties, is_reference};
+use breakwater_descriptions::tags::{merge_tags, tag_list};
 use breakwater_resources::Tags;
 use breakwater_templates::{Template, text};
 
@@ -20,7 +20,7 @@ const RESULT_BYTES_MAX: usize = 256 << 10;
 
 pub fn is_checkable(deployed: &StackResource) -> bool {
     let exists = !deployed.is_obsolete && !deployed.physical.is_empty() && !deployed.status.starts_with("DELETE_");
-    exists && !is_reference(&deployed.physical) && kinds::find(&deployed.kind).is_some_and(is_readable)
+    exists && !is_reference(&deployed.physical) && resource_types::find(&deployed.kind).is_some_and(is_readable)
 }
 
 pub struct Checker<'a> {
@@ -73,11 +73,11 @@ impl<'a> Checker<'a> {
             actual: None,
             differences: None,
         };
-        let Some(kind) = kinds::find(&deployed.kind) else { return result(ResourceStatus::Unknown, None) };
+        let Some(kind) = resource_types::find(&deployed.kind) else { return result(ResourceStatus::Unknown, None) };
         let Findings { expected, actual, differences, unread } = match self.compare(kind, deployed).await {
             Ok(Some(findings)) => findings,
             Ok(None) => return result(ResourceStatus::Deleted, None),
-            Err(e) => return result(ResourceStatus::Unknown, Some(status_reason(kind, &e))),
+            Err(e) => return result(ResourceStatus::Unknown, Some(kind.status_reason(&e))),
         };
         let status = if differences.is_empty() { ResourceStatus::InSync } else { ResourceStatus::Modified };
         let differences = differences.into_iter().map(|mut difference| {
@@ -97,16 +97,20 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns None if the resource doesn't exist.
-    async fn compare(&self, kind: &'static Kind, deployed: &StackResource) -> Result<Option<Findings>, AwsError> {
+    async fn compare(
+        &self,
+        kind: &'static ResourceType,
+        deployed: &StackResource,
+    ) -> Result<Option<Findings>, AwsError> {
         let interpreted = Interpreted::new(kind, &deployed.properties());
         let mut reading = Reading::new(&self.client, kind, &deployed.physical, &interpreted.effective);
         if !reading.find().await? {
             return Ok(None);
         }
-        let is_tags = |name: &str| kind.tagging.as_ref().is_some_and(|tagging| tagging.pointer[1..] == *name);
+        let is_tags = |name: &str| kind.stack_tagging().is_some_and(|tagging| tagging.pointer[1..] == *name);
         let mut expected = interpreted.effective.clone();
         expected.retain(|name, value| !is_tags(name) && !self.is_secret(value) && !self.uses_no_echo(deployed, name));
-        expected.retain(|name, _| !kind.secrets.contains(&name.as_str()));
+        expected.retain(|name, _| !kind.stack_type().rules.secrets.contains(&name.as_str()));
         let (actual, actual_tags) = (reading.properties(&expected).await?, reading.tags().await?);
         // The physical id of a security group may be its name.
         let ids = [Some(json!(deployed.physical)), deployed.attribute("GroupId")];
@@ -118,7 +122,7 @@ impl<'a> Checker<'a> {
         let comparer = Comparer { kind, interpreted: &interpreted, is_declared_elsewhere: &is_declared_elsewhere };
         let (expected, actual, differences) = comparer.compare(&expected, &actual);
         let mut findings = Findings { expected, actual, differences, unread: reading.unread };
-        if let (Some(tagging), Some(actual)) = (&kind.tagging, actual_tags) {
+        if let (Some(tagging), Some(actual)) = (kind.stack_tagging(), actual_tags) {
             let own = tagging.own(&interpreted.effective);
             if !own.keys().any(|key| self.is_secret(&json!(key))) {
                 let is_hidden = self.uses_no_echo(deployed, tagging.property());

@@ -4,9 +4,8 @@
 //! another structure than the schema's, wasn't read and isn't compared.
 
 use super::documents;
-use crate::kinds::{Kind, Properties};
-use crate::properties::Interpreted;
-use crate::schema::{Shape, Shapes, Type};
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Interpreted, Properties, Shape, Shapes, Type};
 use breakwater_resources::Tags;
 use breakwater_templates::text;
 use serde_json::{Value, json};
@@ -46,7 +45,7 @@ impl Difference {
 }
 
 pub struct Comparer<'a> {
-    pub kind: &'static Kind,
+    pub kind: &'static ResourceType,
     pub interpreted: &'a Interpreted,
     /// Whether another resource has added this element to a top-level list.
     pub is_declared_elsewhere: &'a dyn Fn(&Value) -> bool,
@@ -239,7 +238,8 @@ mod tests {
 
     /// Each difference as `TYPE PATH`.
     fn differences(kind: &str, expected: Value, actual: Value) -> Vec<String> {
-        let kind = crate::kinds::find(kind).unwrap();
+        breakwater_control::install_descriptions();
+        let kind = crate::resource_types::find(kind).unwrap();
         let interpreted = Interpreted::new(kind, expected.as_object().unwrap());
         let comparer =
             Comparer { kind, interpreted: &interpreted, is_declared_elsewhere: &|element| element == "other" };

@@ -1,7 +1,8 @@
 //! Compares properties that hold any JSON, such as policies. Unlike other objects, they are compared completely.
 
 use super::differences::Difference;
-use crate::properties::quote;
+use breakwater_descriptions::json::parsed;
+use breakwater_descriptions::stack::quote;
 use serde_json::Value;
 
 /// Returns the actual document and its differences, or None if it has another form than the expected one.
@@ -13,25 +14,6 @@ pub fn compare(expected: &Value, actual: &Value, pointer: &str) -> Option<(Value
     let mut differences = Vec::new();
     add_differences(&expected, &actual, pointer, expected.get("Statement").is_some(), &mut differences);
     Some((actual, differences))
-}
-
-/// Services return documents as strings, and IAM percent-encodes them.
-pub fn parsed(value: &Value) -> Value {
-    let Some(text) = value.as_str() else { return value.clone() };
-    let bytes = if text.starts_with('%') { percent_decoded(text) } else { text.as_bytes().to_vec() };
-    serde_json::from_slice(&bytes).ok().filter(Value::is_object).unwrap_or_else(|| value.clone())
-}
-
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
-            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
-    }
-    bytes
 }
 
 /// The parser limits the depth of documents, and so that of this recursion.
@@ -106,6 +88,5 @@ mod tests {
         };
         assert_eq!(paths(policy(json!(["b", "a"]), "arn:aws:iam::1:root").to_string().into()), [""; 0]);
         assert_eq!(paths(policy(json!(["a", "b", "c"]), "1")), ["/Policy/Statement/0/Action/2"]);
-        assert_eq!(parsed(&json!("%7B%22a%22%3A%22%C3%A4%zz%22%7D")), json!({"a": "ä%zz"}));
     }
 }

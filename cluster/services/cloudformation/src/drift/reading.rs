@@ -1,58 +1,58 @@
 //! Reads a resource's properties. By default, a property is the member of the resource's description with the same
-//! name; a [`Reader`] has the exceptions.
+//! name; a [`Drift`] has the exceptions.
 
 use super::documents::without_nulls;
-use super::readers::{self, Read, Reader, Target};
-use crate::calls::is_missing;
-use crate::kinds::tags::read_tags;
-use crate::kinds::{Id, Kind, Properties, Step};
 use crate::prelude::*;
-use crate::properties::is_reference;
+use breakwater_descriptions::stack::{Drift, Observed, Properties, Read, Step, is_missing, is_reference};
+use breakwater_descriptions::tags::{described_tags, read_tags};
+use breakwater_descriptions::{ResourceType, TagSource};
 use breakwater_resources::Tags;
 
 /// The limit of pages of one response.
 const PAGES_MAX: usize = 100;
 
 /// Whether the type has a call that finds a resource.
-pub fn is_readable(kind: &Kind) -> bool {
-    readers::of(kind.name).find.is_some() || (kind.find)("").is_some()
+pub fn is_readable(kind: &ResourceType) -> bool {
+    kind.stack_type().drift.find.is_some() || kind.find.is_some()
 }
 
 pub struct Reading<'a> {
     client: &'a Client,
-    kind: &'static Kind,
-    reader: &'static Reader,
-    pub target: Target<'a>,
+    kind: &'static ResourceType,
+    drift: &'static Drift,
+    pub target: Observed<'a>,
     /// The properties whose calls were refused.
     pub unread: Vec<String>,
 }
 
 impl<'a> Reading<'a> {
-    pub fn new(client: &'a Client, kind: &'static Kind, id: &'a str, properties: &Properties) -> Reading<'a> {
-        let target = Target { id, properties: properties.clone().into(), description: Value::Null };
-        Reading { client, kind, reader: readers::of(kind.name), target, unread: Vec::new() }
+    pub fn new(client: &'a Client, kind: &'static ResourceType, id: &'a str, properties: &Properties) -> Reading<'a> {
+        let target = Observed { id, properties: properties.clone().into(), description: Value::Null };
+        Reading { client, kind, drift: &kind.stack_type().drift, target, unread: Vec::new() }
     }
 
     /// Reads the description, and returns whether the resource exists.
     pub async fn find(&mut self) -> Result<bool, AwsError> {
-        let (step, pointer) = match self.reader.find {
-            Some((request, pointer)) => (Some(request(&self.target)), pointer),
-            None => ((self.kind.find)(self.target.id), self.kind.description_pointer),
+        let found = match (self.drift.find, &self.kind.find) {
+            (Some((request, pointer)), _) => {
+                self.call(request(&self.target)).await?.and_then(|response| response.pointer(pointer).cloned())
+            }
+            (None, Some(find)) => {
+                let response = self.call(find.step(self.target.id)).await?;
+                let description = response.and_then(|response| find.description(self.target.id, &response));
+                description.filter(|description| !(find.is_deleted)(description))
+            }
+            (None, None) => None,
         };
-        let Some(step) = step else { return Ok(false) };
-        let response = self.call(step).await?;
-        let parent = response.as_ref().and_then(|response| response.pointer(pointer));
-        let Some(description) = parent.and_then(|parent| (self.kind.select)(self.target.id, parent)) else {
-            return Ok(false);
-        };
+        let Some(description) = found else { return Ok(false) };
         self.target.description = description;
-        Ok(!(self.kind.is_deleted)(&self.target.description) && !(self.reader.is_deleted)(&self.target))
+        Ok(!(self.drift.is_deleted)(&self.target))
     }
 
     /// Returns the description with what the type's attributes need.
     pub async fn full_description(&self) -> Result<Value, AwsError> {
         let mut description = self.target.description.clone();
-        for step in (self.kind.related)(&self.target.description) {
+        for step in self.kind.find.map(|find| (find.related)(&self.target.description)).unwrap_or_default() {
             if let (Value::Object(all), Some(Value::Object(more))) = (&mut description, self.call(step).await?) {
                 all.extend(more);
             }
@@ -64,11 +64,11 @@ impl<'a> Reading<'a> {
     pub async fn properties(&mut self, expected: &Properties) -> Result<Properties, AwsError> {
         let members = |value: Value| if let Value::Object(members) = value { members } else { Properties::new() };
         let mut actual = members(self.target.description.clone());
-        for name in self.reader.optional {
+        for name in self.drift.optional {
             actual.entry(*name).or_insert(Value::Null);
         }
-        actual.extend(members((self.reader.converted)(&self.target)));
-        for read in self.reader.reads {
+        actual.extend(members((self.drift.converted)(&self.target)));
+        for read in self.drift.reads {
             actual.retain(|name, _| !read.properties.contains(&name.as_str()));
             let needed: Vec<&str> =
                 read.properties.iter().copied().filter(|name| expected.contains_key(*name)).collect();
@@ -82,9 +82,10 @@ impl<'a> Reading<'a> {
             }
         }
         // If the service assigns the id, the resource is still the one that was created with these properties.
-        let is_immutable =
-            |name: &String| matches!(self.kind.id, Id::Created(_)) && self.kind.schema().create_only.contains(name);
-        actual.retain(|name, _| !is_immutable(name) && !(self.reader.is_skipped)(&self.target, name));
+        let is_immutable = |name: &String| {
+            self.kind.stack_type().id.created_pointer().is_some() && self.kind.schema().create_only.contains(name)
+        };
+        actual.retain(|name, _| !is_immutable(name) && !(self.drift.is_skipped)(&self.target, name));
         Ok(actual)
     }
 
@@ -102,24 +103,22 @@ impl<'a> Reading<'a> {
 
     /// Returns None if the tags can't be read.
     pub async fn tags(&mut self) -> Result<Option<Tags>, AwsError> {
-        let Some((step, pointer)) = readers::tags::source(self.kind, &self.target) else { return Ok(None) };
-        let response = match step {
-            None => self.target.description.clone(),
-            Some(step) => match self.call(step).await {
-                Ok(response) => response.unwrap_or_default(),
-                Err(e) if e.status >= 500 => return Err(e),
-                Err(_) => {
-                    self.unread.push("Tags".to_owned());
-                    return Ok(None);
-                }
-            },
+        let Some(tagging) = self.kind.stack_tagging() else { return Ok(None) };
+        let Observed { id, description, .. } = &self.target;
+        let Some(query) = tagging.query(self.kind.service).filter(|_| matches!(tagging.source, TagSource::Call(..)))
+        else {
+            return Ok(Some(described_tags(description).unwrap_or_default()));
         };
-        Ok(Some(match response.pointer(pointer) {
-            Some(Value::Array(tags)) if self.kind.service == "kms" => {
-                read_tags(&tags.iter().map(|tag| json!({"Key": tag["TagKey"], "Value": tag["TagValue"]})).collect())
+        match self.call((query.operation, tagging.request_to_read(id, description))).await {
+            Ok(response) => Ok(Some(
+                response.and_then(|response| query.result(&response)).as_ref().map(read_tags).unwrap_or_default(),
+            )),
+            Err(e) if e.status >= 500 => Err(e),
+            Err(_) => {
+                self.unread.push("Tags".to_owned());
+                Ok(None)
             }
-            tags => tags.map(read_tags).unwrap_or_default(),
-        }))
+        }
     }
 
     /// Returns the response with the lists of all its pages, or None if its subject doesn't exist.

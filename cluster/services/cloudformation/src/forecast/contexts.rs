@@ -2,7 +2,7 @@
 
 use crate::masking::{MASK, masked, masked_properties};
 use crate::prelude::*;
-use crate::properties::is_reference;
+use breakwater_descriptions::stack::is_reference;
 use breakwater_templates::{References, Resource, Scope, Template, flag, text};
 
 /// The ends of the names of members that hold a secret, in lower case.

@@ -2,14 +2,13 @@
 
 use super::ROLLING_BACK;
 use super::identifiers::{check_name, check_unowned};
-use crate::comparison::{notice, refusal};
 use crate::environment::mirrored;
-use crate::execution::{Execution, Stop};
-use crate::kinds::{Kind, Properties};
+use crate::execution::Execution;
 use crate::prelude::*;
-use crate::properties::Interpreted;
 use crate::record::ResourceImport;
 use crate::worker::Worker;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Interpreted, Properties, Stop, notice, refusal};
 
 fn changed(logical: &str) -> Stop {
     Stop::Failed(format!("The import would change the resource {logical}, which is not being imported."))
@@ -79,7 +78,7 @@ impl Execution {
 }
 
 impl Worker {
-    pub async fn import(mut self, kind: &'static Kind, given: Properties) -> Result<(), Stop> {
+    pub async fn import(mut self, kind: &'static ResourceType, given: Properties) -> Result<(), Stop> {
         self.set_status("IMPORT_IN_PROGRESS", "Resource import started.").await?;
         let given = Interpreted::new(kind, &given);
         match self.adopt(kind, &given).await {
@@ -90,7 +89,7 @@ impl Worker {
     }
 
     /// Repeats the checks of the change set, and sets the physical id and the attributes.
-    async fn adopt(&mut self, kind: &'static Kind, given: &Interpreted) -> Result<(), Stop> {
+    async fn adopt(&mut self, kind: &'static ResourceType, given: &Interpreted) -> Result<(), Stop> {
         let (stack, logical) = (self.stack.clone(), &self.resource.logical);
         let import = stack.import_of(logical).ok_or_else(|| changed(logical))?;
         if let Some(reason) = refusal(logical, given.findings.iter()) {
@@ -101,7 +100,7 @@ impl Worker {
         // The mirror has this stack's import, and so every import that began earlier.
         check_unowned(&mirrored(&self.ctx, &stack.scope), &stack, kind, import).map_err(failed)?;
         check_name(&stack, kind, &import.physical, &description, &given.effective).map_err(failed)?;
-        self.resource.attributes = (kind.attributes)(&import.physical, &description).to_string();
+        self.resource.attributes = (kind.stack_type().attributes)(&import.physical, &description).to_string();
         self.resource.physical.clone_from(&import.physical);
         Ok(())
     }

@@ -1,67 +1,41 @@
 //! How a request names an existing resource, and whether a stack may import it.
 
 use crate::drift::reading::{Reading, is_readable};
-use crate::kinds::{self, Id, Kind, Properties};
 use crate::prelude::*;
 use crate::record::ResourceImport;
+use crate::resource_types;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::{Id, Properties};
 use breakwater_templates::text;
 
 /// A stack may have recorded it by its name.
 const SECURITY_GROUP: &str = "AWS::EC2::SecurityGroup";
-/// The identifiers of the types whose physical id isn't their name. Several are joined with `|`.
-const IDENTIFIERS: &[(&str, &[&str])] = &[
-    ("AWS::ApplicationAutoScaling::ScalableTarget", &["ResourceId", "ScalableDimension", "ServiceNamespace"]),
-    ("AWS::EC2::DHCPOptions", &["DhcpOptionsId"]),
-    ("AWS::EC2::Instance", &["InstanceId"]),
-    ("AWS::EC2::InternetGateway", &["InternetGatewayId"]),
-    ("AWS::EC2::LaunchTemplate", &["LaunchTemplateId"]),
-    ("AWS::EC2::NatGateway", &["NatGatewayId"]),
-    ("AWS::EC2::NetworkAcl", &["Id"]),
-    ("AWS::EC2::NetworkInterface", &["Id"]),
-    ("AWS::EC2::RouteTable", &["RouteTableId"]),
-    (SECURITY_GROUP, &["Id"]),
-    ("AWS::EC2::Subnet", &["SubnetId"]),
-    ("AWS::EC2::VPC", &["VpcId"]),
-    ("AWS::EC2::Volume", &["VolumeId"]),
-    ("AWS::ElasticLoadBalancingV2::Listener", &["ListenerArn"]),
-    ("AWS::ElasticLoadBalancingV2::ListenerRule", &["RuleArn"]),
-    ("AWS::ElasticLoadBalancingV2::LoadBalancer", &["LoadBalancerArn"]),
-    ("AWS::ElasticLoadBalancingV2::TargetGroup", &["TargetGroupArn"]),
-    ("AWS::IAM::ManagedPolicy", &["PolicyArn"]),
-    ("AWS::KMS::Key", &["KeyId"]),
-    ("AWS::S3::BucketPolicy", &["Bucket"]),
-    ("AWS::SNS::Subscription", &["Arn"]),
-    ("AWS::SNS::Topic", &["TopicArn"]),
-    ("AWS::SSM::Association", &["AssociationId"]),
-    ("AWS::SSM::MaintenanceWindow", &["WindowId"]),
-    ("AWS::SSM::PatchBaseline", &["Id"]),
-    ("AWS::SecretsManager::Secret", &["Id"]),
-];
 
 /// The keys of a type's `ResourceIdentifier`; None if it can't be imported.
 pub fn identifiers(kind: &str) -> Option<Vec<&'static str>> {
-    let kind = kinds::find(kind).filter(|kind| is_readable(kind))?;
-    match (IDENTIFIERS.iter().find(|(name, _)| *name == kind.name), &kind.id) {
-        (Some((_, keys)), _) => Some(keys.to_vec()),
+    let kind = resource_types::find(kind).filter(|kind| is_readable(kind))?;
+    let stack = kind.stack_type();
+    match (stack.identifiers, stack.id) {
         // The name alone must find the resource.
-        (None, Id::Name) => (kind.find)("").and(Some(vec![kind.naming.as_ref()?.property])),
-        (None, _) => None,
+        ([], Id::Name) => kind.find.and(Some(vec![stack.naming?.property])),
+        ([], _) => None,
+        (keys, _) => Some(keys.to_vec()),
     }
 }
 
-fn is_same_name(kind: &Kind, one: &str, other: &str) -> bool {
+fn is_same_name(kind: &ResourceType, one: &str, other: &str) -> bool {
     one == other || (matches!(kind.service, "dax" | "elasticache" | "iam" | "rds") && one.eq_ignore_ascii_case(other))
 }
 
 /// Returns the physical id and the description of an existing resource. Services accept several names for a resource,
 /// such as a key's alias, but a stack records only one.
-pub async fn locate(client: &Client, kind: &'static Kind, id: &str) -> Result<(String, Value), AwsError> {
+pub async fn locate(client: &Client, kind: &'static ResourceType, id: &str) -> Result<(String, Value), AwsError> {
     let mut reading = Reading::new(client, kind, id, &Properties::new());
     if !reading.find().await? {
         return Err(invalid(format!("Resource of type '{}' with identifier '{id}' was not found.", kind.name)));
     }
     let description = reading.full_description().await?;
-    let described = match (&kind.id, identifiers(kind.name).as_deref()) {
+    let described = match (&kind.stack_type().id, identifiers(kind.name).as_deref()) {
         (Id::Described(pointer), _) => description.pointer(pointer),
         _ if kind.name == SECURITY_GROUP => description.get("GroupId"),
         (_, Some([key])) => description.get(*key),
@@ -76,7 +50,12 @@ pub async fn locate(client: &Client, kind: &'static Kind, id: &str) -> Result<(S
 }
 
 /// Refuses a resource that one of `stacks` has, or is importing, other than as this resource of `own`.
-pub fn check_unowned(stacks: &[Stack], own: &Stack, kind: &Kind, import: &ResourceImport) -> Result<(), AwsError> {
+pub fn check_unowned(
+    stacks: &[Stack],
+    own: &Stack,
+    kind: &ResourceType,
+    import: &ResourceImport,
+) -> Result<(), AwsError> {
     for stack in stacks {
         let resources =
             stack.resources.iter().filter(|one| !matches!(&*one.status, "DELETE_COMPLETE" | "DELETE_SKIPPED"));
@@ -105,15 +84,15 @@ pub fn check_unowned(stacks: &[Stack], own: &Stack, kind: &Kind, import: &Resour
 /// Refuses properties that name another resource: updates and the deletion would act on that one.
 pub fn check_name(
     stack: &Stack,
-    kind: &Kind,
+    kind: &ResourceType,
     physical: &str,
     description: &Value,
     properties: &Properties,
 ) -> Result<(), AwsError> {
-    let property = kind.naming.as_ref().map_or("", |naming| naming.property);
+    let property = kind.stack_type().naming.as_ref().map_or("", |naming| naming.property);
     let name = properties.get(property).and_then(text).filter(|name| !name.is_empty());
     let is_same = |one: &str, other: &str| is_same_name(kind, one, other);
-    let matches = match (&kind.id, name) {
+    let matches = match (&kind.stack_type().id, name) {
         (Id::Given(id), _) => is_same(&id(properties), physical),
         (_, None) => true,
         (Id::Name, Some(name)) => is_same(&name, physical),

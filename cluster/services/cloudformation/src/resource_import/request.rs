@@ -1,10 +1,11 @@
 //! The members of CreateChangeSet that ask for an import, and their checks.
 
 use super::identifiers::{check_unowned, identifiers, locate};
-use crate::kinds::{self, Kind};
 use crate::prelude::*;
 use crate::record::ResourceImport;
 use crate::request::Planned;
+use crate::resource_types;
+use breakwater_descriptions::ResourceType;
 use breakwater_templates::Template;
 
 pub const IMPORT_RESOURCE_TYPES: &str = "cloudformation:ImportResourceTypes";
@@ -111,12 +112,12 @@ impl ImportInput {
 
 impl ResourceToImport {
     /// Returns the type, and the id to find the resource by.
-    fn check(&self, template: &Template) -> Result<(&'static Kind, String), AwsError> {
+    fn check(&self, template: &Template) -> Result<(&'static ResourceType, String), AwsError> {
         let (logical, name) = (&self.logical_resource_id, &self.resource_type);
         let Some(resource) = template.resources.get(logical).filter(|resource| resource.kind == *name) else {
             return Err(invalid(format!("The template has no resource {logical} of the type {name} to import.")));
         };
-        let (Some(kind), Some(keys)) = (kinds::find(name), identifiers(name)) else {
+        let (Some(kind), Some(keys)) = (resource_types::find(name), identifiers(name)) else {
             return Err(invalid(format!("ResourceTypes [{name}] are not supported for Import")));
         };
         if resource.deletion_policy.is_none() {

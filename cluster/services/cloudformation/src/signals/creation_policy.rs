@@ -1,10 +1,10 @@
 //! `CreationPolicy`: a resource is complete only once it has received signals.
 
 use super::{Outcome, Quorum, inbox};
-use crate::execution::Stop;
-use crate::kinds::GROUP;
 use crate::prelude::*;
+use crate::resource_types::GROUP_TYPE;
 use crate::worker::Worker;
+use breakwater_descriptions::stack::Stop;
 use serde::Serialize;
 use std::ops::RangeInclusive;
 
@@ -81,7 +81,7 @@ impl Worker {
             self.store(false).await?;
         }
         let (key, count) = (inbox::resource_key(&self.stack, &self.resource.logical), count as usize);
-        if self.resource.kind == GROUP.name {
+        if self.resource.kind == GROUP_TYPE {
             let quorum = Quorum { total: count, percent: successful_percent, earlier_failures: 0 };
             return self.wait_for_quorum(quorum, count, None).await.map(drop);
         }

@@ -5,9 +5,9 @@ use super::{inbox, operation};
 use crate::context::{STORE_TIMEOUT, name_and_id};
 use crate::describe;
 use crate::drift::records::DriftSummary;
-use crate::kinds::GROUP;
 use crate::prelude::*;
 use crate::record::{receipts_prefix, stack_key};
+use crate::resource_types::{GROUP_TYPE, group_type};
 use breakwater_resources::Tags;
 use breakwater_types::Scope;
 use tokio::time::Instant;
@@ -97,9 +97,9 @@ impl InstanceRequests {
 /// The name of a deleted group may now be that of another stack's. If the leader changes, a group may launch instances
 /// before its id is recorded.
 fn has_group(stack: &Stack, name: &str) -> bool {
-    let groups = stack.resources.iter().filter(|deployed| deployed.kind == GROUP.name);
+    let groups = stack.resources.iter().filter(|deployed| deployed.kind == GROUP_TYPE);
     groups.filter(|deployed| deployed.status != "DELETE_COMPLETE").any(|deployed| match deployed.physical.as_str() {
-        "" => deployed.may_exist && stack.resource_name(deployed, &GROUP, &deployed.properties()) == name,
+        "" => deployed.may_exist && stack.resource_name(deployed, group_type(), &deployed.properties()) == name,
         physical => physical == name,
     })
 }

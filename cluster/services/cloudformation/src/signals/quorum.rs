@@ -1,8 +1,8 @@
 //! The wait for the signals of an Auto Scaling group's instances, of which only a percentage must succeed.
 
 use super::inbox::{self, Signal};
-use crate::execution::Stop;
 use crate::worker::Worker;
+use breakwater_descriptions::stack::Stop;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy)]

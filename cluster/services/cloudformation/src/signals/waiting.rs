@@ -2,9 +2,9 @@
 
 use super::Address;
 use super::inbox::{self, Inbox, Signal};
-use crate::execution::Stop;
 use crate::prelude::*;
 use crate::worker::Worker;
+use breakwater_descriptions::stack::Stop;
 use serde::Serialize;
 
 /// The state of a resource's latest wait, from which the next leader resumes it.

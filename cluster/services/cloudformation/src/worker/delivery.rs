@@ -4,9 +4,10 @@
 //! be idempotent, or have a receipt: the service commits that with its change, and a repetition returns it.
 
 use super::{POLL_INTERVAL, Worker};
-use crate::kinds::Kind;
 use crate::prelude::*;
 use crate::resource_import::identifiers::locate;
+use breakwater_descriptions::ResourceType;
+use breakwater_descriptions::stack::is_transient;
 use breakwater_resources::{Attempted, crash_guard};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,16 +23,6 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(4);
 /// The first ends the worker as the loss of its node would, and the second replaces the response with a server error.
 const AFTER_CALL_POINT: &str = "task.stack_after_call";
 const RESPONSE_POINT: &str = "task.stack_response";
-
-/// Whether the same call may succeed later.
-pub fn is_transient(e: &AwsError) -> bool {
-    let is_throttled = e.status == 429 || e.code.contains("Throttl") || e.code == "RequestLimitExceeded";
-    // Resources that are created at once may change the same record, such as a role and its policies.
-    let is_conflict =
-        e.code.contains("Concurrent") || e.code == "OperationAborted" || e.message.contains("modified concurrently");
-    // Status 501 is for a missing feature.
-    (e.status >= 500 && e.status != 501) || is_throttled || is_conflict
-}
 
 fn retry_timeout(e: &AwsError) -> Duration {
     if e.code.starts_with("Insufficient") { CAPACITY_RETRY_TIMEOUT } else { RETRY_TIMEOUT }
@@ -97,7 +88,7 @@ impl Worker {
     }
 
     /// Finds a resource that is being imported. It only reads.
-    pub async fn locate(&self, kind: &'static Kind, id: &str) -> Result<(String, Value), AwsError> {
+    pub async fn locate(&self, kind: &'static ResourceType, id: &str) -> Result<(String, Value), AwsError> {
         locate(&self.client, kind, id).await
     }
 }

@@ -9,7 +9,7 @@ use crate::items::COMPLIANCE_TYPE;
 use crate::notifications::Notification;
 use crate::prelude::*;
 use crate::record::Item;
-use crate::resource_types;
+use crate::recorded_types;
 use crate::writer::{Term, Writer};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{RangeRequest, prefix_end};
@@ -73,7 +73,7 @@ pub fn clear(scope: &Scope) -> [Op; 2] {
 }
 
 fn expire(scope: &Scope, before_unix_ms: i64) -> Vec<Op> {
-    let kinds = resource_types::all().iter().map(|kind| kind.name).chain([COMPLIANCE_TYPE]);
+    let kinds = recorded_types::all().iter().map(|kind| kind.name).chain([COMPLIANCE_TYPE]);
     let expire_kind = |kind| Op::DeleteRange {
         start: queue_key(scope, &format!("{kind}/")),
         end: queue_key(scope, &format!("{kind}/{:016x}", before_unix_ms.max(0))),

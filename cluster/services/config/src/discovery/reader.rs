@@ -1,66 +1,34 @@
 //! Makes the calls of one scan.
 
-use super::json::{select, texts};
 use crate::prelude::*;
-use crate::resource_types::{Query, Resource, Source};
+use breakwater_descriptions::config::Source;
+use breakwater_descriptions::json::{select, texts};
+use breakwater_descriptions::{Caller, Query, Resource};
 use breakwater_resources::Client;
+use futures::future::BoxFuture;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
-/// The members that have a page token in a response and in the next request.
-const PAGE_TOKENS: [(&str, &str); 6] = [
-    ("NextToken", "NextToken"),
-    ("nextToken", "nextToken"),
-    ("NextMarker", "Marker"),
-    ("Marker", "Marker"),
-    ("ContinuationToken", "ContinuationToken"),
-    ("LastEvaluatedTableName", "ExclusiveStartTableName"),
-];
+/// Calls as the recorder's role.
+pub struct Role<'c>(pub &'c Client);
 
-/// Whether an error means that a setting isn't configured, or that the resource was deleted.
-fn is_absent(e: &AwsError) -> bool {
-    e.status == 404
-        || ["NotFound", "NoSuch", "NonExistent", "DoesNotExist", "Unsupported"].iter().any(|part| e.code.contains(part))
-}
-
-/// Returns the converted matches of a query in one response.
-fn converted(query: Query, response: &Value) -> Vec<Value> {
-    select(response, query.path).into_iter().cloned().map(query.convert).filter(|value| !value.is_null()).collect()
-}
-
-/// Returns the list of the matches, or the only match if the query's path has no `*`.
-fn result(query: Query, mut matches: Vec<Value>) -> Option<Value> {
-    if query.path.contains('*') { Some(matches.into()) } else { matches.pop() }
-}
-
-/// Returns the converted matches of a query on all its pages.
-pub async fn matches(client: &Client, query: Query, resource: Resource<'_>) -> Result<Vec<Value>, AwsError> {
-    let (mut request, mut all) = ((query.request)(resource), Vec::new());
-    while !request.is_null() {
-        let response: Value = client.call(query.service, query.operation, request.clone()).await.map_err(|e| {
-            // Throttling has the status of a client error, but it says nothing about the role's permissions.
-            if e.code.contains("Throttl") { AwsError::unavailable("a call of the recorder was throttled") } else { e }
-        })?;
-        all.extend(converted(query, &response));
-        let next = PAGE_TOKENS.iter().find_map(|(member, request_member)| {
-            Some((*request_member, response[*member].as_str().filter(|token| !token.is_empty())?))
-        });
-        match next {
-            Some((member, token)) if query.path.contains('*') && request[member] != token => {
-                request[member] = token.into();
-            }
-            _ => break,
-        }
-    }
-    Ok(all)
-}
-
-/// Returns the result of a query, or None if the setting or the resource doesn't exist.
-pub async fn read(client: &Client, query: Query, resource: Resource<'_>) -> Result<Option<Value>, AwsError> {
-    match matches(client, query, resource).await {
-        Ok(all) => Ok(result(query, all)),
-        Err(e) if is_absent(&e) => Ok(None),
-        Err(e) => Err(e),
+impl Caller for Role<'_> {
+    fn send(
+        &self,
+        service: &'static str,
+        operation: &'static str,
+        request: Value,
+    ) -> BoxFuture<'_, Result<Value, AwsError>> {
+        Box::pin(async move {
+            self.0.send(service, operation, request).await.map_err(|e| {
+                // Throttling has the status of a client error, but it says nothing about the role's permissions.
+                if e.code.contains("Throttl") {
+                    AwsError::unavailable("a call of the recorder was throttled")
+                } else {
+                    e
+                }
+            })
+        })
     }
 }
 
@@ -69,7 +37,7 @@ type Index = HashMap<String, Vec<Value>>;
 
 /// Reads the parts of items that the role may not be allowed to read.
 pub struct OptionalReader<'c> {
-    client: &'c Client,
+    role: &'c Role<'c>,
     /// By the position of the join in its type. None if the list was denied.
     indexes: HashMap<usize, Option<Index>>,
     /// The operations that were denied for the current resource.
@@ -77,12 +45,12 @@ pub struct OptionalReader<'c> {
 }
 
 impl<'c> OptionalReader<'c> {
-    pub fn new(client: &'c Client) -> Self {
-        OptionalReader { client, indexes: HashMap::new(), denied: BTreeSet::new() }
+    pub fn new(role: &'c Role<'c>) -> Self {
+        OptionalReader { role, indexes: HashMap::new(), denied: BTreeSet::new() }
     }
 
     async fn call(&mut self, query: Query, resource: Resource<'_>) -> Result<Option<Value>, AwsError> {
-        match read(self.client, query, resource).await {
+        match query.read(self.role, (query.request)(resource)).await {
             Err(e) if e.status < 500 => {
                 tracing::debug!(error = %e, operation = query.operation, "failed to read a part of an item");
                 self.denied.insert(query.operation);
@@ -92,8 +60,8 @@ impl<'c> OptionalReader<'c> {
         }
     }
 
-    async fn index(client: &Client, list: Query, key: &str) -> Result<Option<Index>, AwsError> {
-        let elements = match matches(client, list, Resource::NONE).await {
+    async fn index(role: &Role<'_>, list: Query, key: &str) -> Result<Option<Index>, AwsError> {
+        let elements = match list.matches(role, (list.request)(Resource::NONE)).await {
             Err(e) if e.status < 500 => return Ok(None),
             elements => elements?,
         };
@@ -134,7 +102,7 @@ impl<'c> OptionalReader<'c> {
                 }
                 let index = match self.indexes.entry(position) {
                     Entry::Occupied(entry) => entry.into_mut(),
-                    Entry::Vacant(entry) => entry.insert(Self::index(self.client, list, key).await?),
+                    Entry::Vacant(entry) => entry.insert(Self::index(self.role, list, key).await?),
                 };
                 let Some(index) = index else {
                     self.denied.insert(list.operation);

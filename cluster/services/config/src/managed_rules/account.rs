@@ -2,7 +2,7 @@
 
 use super::subject::as_number;
 use super::table::*;
-use crate::discovery::json::{select, texts};
+use breakwater_descriptions::json::{select, texts};
 use serde_json::Value;
 
 const SUMMARY: &[&str] = &["GetAccountSummary"];

@@ -3,7 +3,7 @@
 use super::statements::{self, Statement};
 use super::table::*;
 use super::wildcards::overlaps;
-use crate::discovery::json::unix_ms;
+use breakwater_descriptions::json::unix_ms;
 use serde_json::Value;
 
 const IDENTITIES: &[&str] = &["AWS::IAM::Group", "AWS::IAM::Role", "AWS::IAM::User"];

@@ -2,7 +2,7 @@
 
 use super::subject::as_number;
 use super::table::*;
-use crate::discovery::json::unix_ms;
+use breakwater_descriptions::json::unix_ms;
 
 const KEY: &[&str] = &["AWS::KMS::Key"];
 const SECRET: &[&str] = &["AWS::SecretsManager::Secret"];

@@ -2,7 +2,7 @@
 
 use super::subject::{as_number, scalar_text};
 use super::table::*;
-use crate::discovery::json::texts;
+use breakwater_descriptions::json::texts;
 use serde_json::Value;
 use std::ops::RangeInclusive;
 

@@ -3,7 +3,7 @@
 use super::statements::{self, Statement, includes_principal};
 use super::subject::{as_number, scalar_text};
 use super::table::*;
-use crate::discovery::json::{select, texts};
+use breakwater_descriptions::json::{select, texts};
 use serde_json::Value;
 use std::net::IpAddr;
 

@@ -1,9 +1,9 @@
 //! What a managed rule evaluates, and the tests that rules are composed of.
 
 use crate::discovery::DENIED_OPERATIONS;
-use crate::discovery::json::{select, unix_ms};
 use crate::prelude::*;
 use crate::record::Item;
+use breakwater_descriptions::json::{select, unix_ms};
 use breakwater_types::Scope;
 
 const DAY_MS: f64 = 86_400_000.0;

@@ -6,7 +6,7 @@
 
 use super::*;
 use crate::record::{Item, Relationship, Status};
-use crate::resource_types::tests::{project_file, queries};
+use crate::recorded_types::tests::{project_file, queries};
 use breakwater_types::Scope;
 use std::collections::BTreeSet;
 
@@ -88,7 +88,7 @@ fn rules_apply_to_scanned_types_and_need_only_their_calls() {
     for rule in all() {
         assert!(!is_known_elsewhere(rule.name), "{}", rule.name);
         for name in rule.kinds {
-            let kind = crate::resource_types::all().iter().find(|kind| kind.name == *name).expect(rule.name);
+            let kind = crate::recorded_types::find(name).expect(rule.name);
             let is_called = |operation: &&str| queries(kind).iter().any(|query| query.operation == *operation);
             assert!(rule.needs.iter().all(is_called), "{}", rule.name);
         }

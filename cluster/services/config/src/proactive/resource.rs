@@ -4,8 +4,9 @@ use crate::context::PRINCIPAL;
 use crate::discovery::Scanner;
 use crate::prelude::*;
 use crate::record::Item;
-use crate::resource_types::{self, ResourceType};
+use crate::recorded_types::{self, RecordedType};
 use breakwater_aws::Principal;
+use breakwater_descriptions::TagSource;
 use breakwater_resources::{Clients, Gateway, RoleRequest, ServiceRequest, Tags};
 use futures::future::{BoxFuture, ready};
 
@@ -127,8 +128,8 @@ impl Resource {
         self.resolve_alias(ctx, call).await?;
         let name = self.kind;
         let failed = || AwsError::internal(format!("a proposed {name} has no item"));
-        let kind = resource_types::all().iter().copied().find(|kind| kind.name == name).ok_or_else(failed)?;
-        if kind.tags.is_none() {
+        let kind = recorded_types::find(name).ok_or_else(failed)?;
+        if kind.described.tagging.is_none_or(|tagging| tagging.source == TagSource::Described) {
             let member = if matches!(self.kind, DATABASE | DATABASE_SNAPSHOT) { "TagList" } else { "Tags" };
             let list: Value = self.tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect();
             self.set(member, &list);
@@ -148,7 +149,7 @@ impl Resource {
 
 /// Responds to the scanner as an account would that has only this resource.
 struct SingleResource {
-    kind: &'static ResourceType,
+    kind: &'static RecordedType,
     resource: Resource,
 }
 
@@ -161,13 +162,13 @@ fn wrap(path: &str, value: &Value) -> Value {
 impl SingleResource {
     fn respond(&self, service: &str, operation: &str) -> Result<Value, AwsError> {
         let description = &self.resource.description;
-        if let Some(list) = self.kind.list.filter(|list| list.operation == operation) {
+        if let Some(list) = self.kind.listing.map(|listing| listing.query).filter(|list| list.operation == operation) {
             // ListTables returns only names.
             let listed = if self.resource.kind == TABLE { &description["TableName"] } else { description };
             return Ok(wrap(list.path, listed));
         }
-        if let Some(describe) = self.kind.describe.filter(|describe| describe.operation == operation) {
-            return Ok(wrap(describe.path, description));
+        if let Some(describe) = self.kind.describe().filter(|describe| describe.operation == operation) {
+            return Ok(wrap(describe.pointer, description));
         }
         match self.resource.settings.get(operation) {
             Some(response) => Ok(response.clone()),

@@ -3,7 +3,7 @@
 use crate::items::COMPLIANCE_TYPE;
 use crate::prelude::*;
 use crate::record::Recorder;
-use crate::resource_types::{ACCOUNT_TYPE, is_global};
+use crate::recorded_types::{ACCOUNT_TYPE, is_global};
 
 /// As at AWS, these can't be recorded daily.
 const CONTINUOUS_TYPES: [&str; 3] =

@@ -10,7 +10,7 @@ use crate::items::compliance_item;
 use crate::notifications::Notification;
 use crate::prelude::*;
 use crate::record::{Compliance, Evaluation, Item, Rule};
-use crate::resource_types;
+use crate::recorded_types;
 use crate::writer::Writer;
 use breakwater_meta::Entry;
 use breakwater_resources::TaskError;
@@ -36,7 +36,7 @@ impl LoadedRule {
     }
 
     fn kinds(&self) -> impl Iterator<Item = &'static str> {
-        resource_types::all().iter().map(|kind| kind.name).filter(|kind| self.applies_to(kind))
+        recorded_types::all().iter().map(|kind| kind.name).filter(|kind| self.applies_to(kind))
     }
 }
 

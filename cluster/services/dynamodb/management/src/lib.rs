@@ -11,10 +11,12 @@ pub mod balancing;
 mod confirmations;
 mod operations;
 pub mod recovery;
+mod resource_types;
 pub mod splitting;
 mod states;
 pub mod throttling;
 pub mod transfers;
 
 pub use operations::service;
+pub use resource_types::DESCRIPTION;
 pub use states::reconcile;

@@ -4,7 +4,6 @@ use super::entities::{self, Entity};
 use super::{TRACKED_S, job};
 use crate::last_use::{self, LastUsed};
 use crate::prelude::*;
-use breakwater_guard::SERVICES;
 
 pub struct GetServiceLastAccessedDetails;
 
@@ -93,7 +92,9 @@ impl Operation for GetServiceLastAccessedDetails {
                 }
             }
         }
-        let open = SERVICES.into_iter().filter(|(space, _)| subject.policies.iter().any(|policy| policy.opens(space)));
+        let open = super::services::all()
+            .into_iter()
+            .filter(|(space, _)| subject.policies.iter().any(|policy| policy.opens(space)));
         let all: Vec<(&str, Value)> = open
             .map(|(space, name)| (space, uses.remove(space).unwrap_or_default().shape(space, name, job.operations)))
             .collect();

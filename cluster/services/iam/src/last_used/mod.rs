@@ -7,6 +7,7 @@ mod get_service_last_accessed_details;
 mod get_service_last_accessed_details_with_entities;
 mod job;
 mod list_policies_granting_service_access;
+mod services;
 
 pub use generate_service_last_accessed_details::GenerateServiceLastAccessedDetails;
 pub use get_access_key_last_used::GetAccessKeyLastUsed;

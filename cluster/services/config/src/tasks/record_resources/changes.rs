@@ -6,7 +6,7 @@ use crate::discovery::Discovered;
 use crate::notifications::Notification;
 use crate::prelude::*;
 use crate::record::{Item, Status};
-use crate::resource_types::ResourceType;
+use crate::recorded_types::RecordedType;
 use crate::tasks::evaluation::LoadedRule;
 use breakwater_meta::records::to_stored;
 use breakwater_resources::TaskError;
@@ -86,7 +86,7 @@ impl Account<'_> {
     /// too large to store.
     pub async fn record_changes(
         &self,
-        kind: &ResourceType,
+        kind: &RecordedType,
         changes: Vec<ResourceChange>,
         rules: &[&LoadedRule],
         indexes: &mut Indexes,

@@ -5,7 +5,7 @@ use crate::delivery::history;
 use crate::items::{COMPLIANCE_TYPE, is_newest};
 use crate::prelude::*;
 use crate::record::{Item, Status};
-use crate::resource_types::ACCOUNT_TYPE;
+use crate::recorded_types::ACCOUNT_TYPE;
 use crate::retention;
 use crate::writer::Writer;
 use breakwater_resources::TaskError;

@@ -9,8 +9,8 @@ use crate::context::role_request;
 use crate::discovery::Scanner;
 use crate::prelude::*;
 use crate::record::Recorder;
+use crate::recorded_types::{self, ACCOUNT_TYPE, RecordedType};
 use crate::recorder::RecordingGroup;
-use crate::resource_types::{self, ACCOUNT_TYPE, ResourceType};
 use crate::tasks::evaluation::{Round, Rules};
 use crate::tasks::events::{self, RecentEvents};
 use crate::writer::Term;
@@ -161,7 +161,7 @@ impl Worker<'_> {
         }
         let now = Instant::now();
         for event in &page.events {
-            for kind in resource_types::all() {
+            for kind in recorded_types::all() {
                 if kind.is_affected_by(&event.source) {
                     let priority = if event.is_about(kind.name) { Priority::Now } else { Priority::Soon };
                     state.schedule.add_change(kind.name, priority, now);
@@ -184,14 +184,14 @@ impl Worker<'_> {
         let settings = Some(Settings { role, group, mode, started_unix_ms, has_recovery_format });
         if state.settings != settings {
             (state.settings, state.last_full_scan) = (settings, None);
-            state.unscanned = resource_types::all().iter().map(|kind| kind.name).collect();
+            state.unscanned = recorded_types::all().iter().map(|kind| kind.name).collect();
             state.errors.clear();
         }
         if state.is_full_scan_due(now) {
             state.last_full_scan = Some(now);
             state.indexes.clear();
             self.slot.unreadable.clear();
-            for kind in resource_types::all() {
+            for kind in recorded_types::all() {
                 state.schedule.add(kind.name, Work::FULL, Priority::Background, now);
             }
         }
@@ -227,7 +227,7 @@ impl Worker<'_> {
     }
 
     async fn run_step(&mut self, account: &Account<'_>, step: Step) -> Result<(), TaskError> {
-        let Some(kind) = resource_types::all().iter().find(|kind| kind.name == step.kind) else { return Ok(()) };
+        let Some(kind) = recorded_types::find(step.kind) else { return Ok(()) };
         // If the step fails, the indexes are read again.
         let mut indexes = match self.state.indexes.remove(kind.name) {
             Some(indexes) => indexes,
@@ -267,7 +267,7 @@ impl Worker<'_> {
     async fn scan(
         &mut self,
         account: &Account<'_>,
-        kind: &ResourceType,
+        kind: &RecordedType,
         is_urgent: bool,
         indexes: &mut Indexes,
     ) -> Result<Option<ScanError>, TaskError> {
@@ -300,7 +300,7 @@ impl Worker<'_> {
     }
 
     /// Returns whether every change has a cause.
-    async fn set_causes(&mut self, kind: &ResourceType, changes: &mut [ResourceChange]) -> bool {
+    async fn set_causes(&mut self, kind: &RecordedType, changes: &mut [ResourceChange]) -> bool {
         self.read_events().await;
         for ResourceChange { previous, item } in changes.iter_mut() {
             item.causes = self.state.events.causes(|source| kind.is_affected_by(source), previous.as_ref(), item);

@@ -1,0 +1,363 @@
+//! Database instances.
+
+use super::BASE;
+use breakwater_descriptions::config::{ConfigType, Source, Target, link};
+use breakwater_descriptions::json::{keep_if, pick, pluck, timestamp};
+use breakwater_descriptions::stack::{
+    Calls, Deletion, Drift, DynWork, Effect, Lifecycle, Naming, Observed, Pending, Properties, Reaction, Rules,
+    StackType, Step, Stop, Update, effect_of_groups, has, ignore_removal, modify, only, renamed, text,
+};
+use breakwater_descriptions::{ArnForm, Find, Listing, Query, ResourceType, Tagging, query};
+use serde_json::{Value, json};
+
+const SOURCE: &str = "SourceDBInstanceIdentifier";
+const SNAPSHOT: &str = "DBSnapshotIdentifier";
+const GROUPS: &str = "VPCSecurityGroups";
+pub const PARAMETERS: &str = "DBParameterGroupName";
+const SECRET: &str = "MasterUserSecret";
+
+/// The properties that ModifyDBInstance takes under the same name.
+const MODIFIABLE: [&str; 17] = [
+    "AllocatedStorage",
+    "AutoMinorVersionUpgrade",
+    "BackupRetentionPeriod",
+    "CopyTagsToSnapshot",
+    "DBInstanceClass",
+    PARAMETERS,
+    "DeletionProtection",
+    "EnableIAMDatabaseAuthentication",
+    "EngineVersion",
+    "ManageMasterUserPassword",
+    "MasterUserPassword",
+    "MultiAZ",
+    "OptionGroupName",
+    "PreferredBackupWindow",
+    "PreferredMaintenanceWindow",
+    "PubliclyAccessible",
+    "StorageType",
+];
+
+/// Whether the instance has its data from another one.
+fn is_copy(properties: &Properties) -> bool {
+    has(properties, SOURCE) || has(properties, SNAPSHOT)
+}
+
+fn defaults(properties: &Properties) -> Value {
+    let defaults = json!({"BackupTarget": "region", "CopyTagsToSnapshot": false, "DatabaseInsightsMode": "standard",
+        "DedicatedLogVolume": false, "DeleteAutomatedBackups": true, "DeletionProtection": false,
+        "ApplyImmediately": true,
+        "AllowMajorVersionUpgrade": false, "EnableIAMDatabaseAuthentication": false, "EnablePerformanceInsights": false,
+        "Engine": "postgres", "LicenseModel": "postgresql-license", "ManageMasterUserPassword": false,
+        "MasterUserAuthenticationType": "password", "MonitoringInterval": 0, "MultiAZ": false, "NetworkType": "IPV4",
+        "Port": "5432", "PreferredBackupWindow": "03:00-03:30", "PreferredMaintenanceWindow": "sun:04:00-sun:04:30",
+        "PubliclyAccessible": false, "StorageEncrypted": false, "UseLatestRestorableTime": false,
+        "BackupRetentionPeriod": if has(properties, SOURCE) { 0 } else { 1 }});
+    // A copy inherits these.
+    let own = json!({"AutoMinorVersionUpgrade": true, "DBSubnetGroupName": "default", "StorageType": "gp2"});
+    match (defaults, is_copy(properties)) {
+        (Value::Object(defaults), false) => renamed(&defaults, &[], own),
+        (defaults, _) => defaults,
+    }
+}
+
+fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
+    // Only a copy is created without a master user. Its source may have left the template since.
+    let was_copied = is_copy(old) || !has(old, "MasterUsername");
+    let is_promoted = has(old, SOURCE) && !has(new, SOURCE);
+    Some(match name {
+        "AvailabilityZone" | SOURCE | SNAPSHOT if !has(new, name) => Effect::InPlace,
+        SOURCE if !has(old, SOURCE) => Effect::Refused,
+        SOURCE | SNAPSHOT => Effect::Replacement,
+        "DBName" | "MasterUsername" if was_copied => Effect::Ignored,
+        // They are removed because a replica inherits them, which must not replace a database that has its own data.
+        "DBName" | "MasterUsername" if has(new, SOURCE) => Effect::Refused,
+        // The replacement would be empty.
+        "DBInstanceIdentifier" | "DBSubnetGroupName" if is_promoted => Effect::Refused,
+        GROUPS => effect_of_groups(name, new),
+        _ if MODIFIABLE.contains(&name) => Effect::InPlace,
+        _ => return ignore_removal(&[SECRET], name, new),
+    })
+}
+
+/// A copy inherits its encryption, so a template that asks for encryption must have a source that provides it.
+fn describe_source(properties: &Properties) -> Option<Step> {
+    let is_requested = properties.get("StorageEncrypted").is_some_and(|value| value == true || value == "true");
+    // A source in another account or Region can't be described. RDS refuses a key if it is unencrypted.
+    let has_source_arn = properties.get(SOURCE).and_then(Value::as_str).is_some_and(|name| name.starts_with("arn:"));
+    let has_key = has(properties, "KmsKeyId");
+    if !is_requested && !has_key || has_source_arn && has_key {
+        None
+    } else if has(properties, SOURCE) {
+        Some(("DescribeDBInstances", json!({"DBInstanceIdentifier": properties[SOURCE]})))
+    } else {
+        has(properties, SNAPSHOT).then(|| ("DescribeDBSnapshots", json!({SNAPSHOT: properties[SNAPSHOT]})))
+    }
+}
+
+fn check_source(properties: &Properties, response: &Value) -> Result<(), &'static str> {
+    let key = response["DBInstances"][0]["KmsKeyId"].as_str().or(response["DBSnapshots"][0]["KmsKeyId"].as_str());
+    let key = key.ok_or("The source is unencrypted. Copy a snapshot of it with a KMS key, and restore that copy.")?;
+    // RDS itself checks the key of a replica.
+    match properties.get("KmsKeyId").and_then(Value::as_str).filter(|_| !has(properties, SOURCE)) {
+        Some(requested) if !key.ends_with(requested) => {
+            Err("A restored instance has the KMS key of its snapshot. Omit KmsKeyId, or specify that key's ARN.")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The properties as the API takes them.
+fn converted(mut properties: Properties) -> Properties {
+    if let Some(groups) = properties.remove(GROUPS) {
+        properties.insert("VpcSecurityGroupIds".to_owned(), groups);
+    }
+    if let Some(key) = properties.remove(SECRET).as_ref().and_then(|secret| secret.get("KmsKeyId")) {
+        properties.insert("MasterUserSecretKmsKeyId".to_owned(), key.clone());
+    }
+    properties.retain(|_, value| value != "");
+    properties
+}
+
+fn attributes(_: &str, description: &Value) -> Value {
+    let endpoint = &description["Endpoint"];
+    json!({"Endpoint.Address": endpoint["Address"], "Endpoint.Port": text(&endpoint["Port"]),
+        "Endpoint.HostedZoneId": endpoint["HostedZoneId"], "DBInstanceArn": description["DBInstanceArn"],
+        "DbiResourceId": description["DbiResourceId"], "DBInstanceStatus": description["DBInstanceStatus"],
+        "CertificateDetails.CAIdentifier": description["CACertificateIdentifier"],
+        "InstanceCreateTime": timestamp(&description["InstanceCreateTime"]),
+        "LatestRestorableTime": timestamp(&description["LatestRestorableTime"]),
+        "MasterUserSecret.SecretArn": description[SECRET]["SecretArn"],
+        "ReadReplicaDBInstanceIdentifiers": description["ReadReplicaDBInstanceIdentifiers"],
+        "SecondaryAvailabilityZone": description["SecondaryAvailabilityZone"]})
+}
+
+fn modify_instance(id: &str, changes: Properties) -> Option<Step> {
+    modify("ModifyDBInstance", changes, json!({"DBInstanceIdentifier": id, "ApplyImmediately": true}))
+}
+
+fn update_instance(update: &Update<'_>) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if update.is_removed(SOURCE) && update.description["ReadReplicaSourceDBInstanceIdentifier"].is_string() {
+        let days = update.new.value("BackupRetentionPeriod");
+        steps.push(("PromoteReadReplica", json!({"DBInstanceIdentifier": update.id, "BackupRetentionPeriod": days})));
+    }
+    let mut changes = update.changes(&MODIFIABLE);
+    changes.extend(update.changes(&[GROUPS, SECRET]));
+    changes.extend(update.change("Port").map(|port| ("DBPortNumber".to_owned(), port.clone())));
+    let mut changes = converted(changes);
+    // Storage can't shrink, so a rollback leaves it as it is.
+    let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
+    if update.is_rollback && size < update.description["AllocatedStorage"].as_u64() {
+        changes.remove("AllocatedStorage");
+    }
+    if let Some(family) = update.response["DBParameterGroups"][0]["DBParameterGroupFamily"].as_str() {
+        changes.insert(PARAMETERS.to_owned(), format!("default.{family}").into());
+    }
+    steps.extend(modify_instance(update.id, changes));
+    steps
+}
+
+pub const INSTANCE: ResourceType = ResourceType {
+    name: "AWS::RDS::DBInstance",
+    arn: Some(ArnForm::new("db")),
+    find: Some(Find {
+        is_ready: |description| description["DBInstanceStatus"] == "available",
+        is_failed: |description| {
+            description["DBInstanceStatus"].as_str().is_some_and(|state| {
+                state.contains("fail") || state.starts_with("incompatible-") || state.starts_with("inaccessible-")
+            })
+        },
+        ..Find::new("DescribeDBInstances", "/DBInstances/0", |id| json!({"DBInstanceIdentifier": id}))
+    }),
+    listing: Some(Listing {
+        id: "/DBInstanceIdentifier",
+        name: "/DBInstanceIdentifier",
+        arn: "/DBInstanceArn",
+        created: "/InstanceCreateTime",
+        zone: "/AvailabilityZone",
+        columns: &[
+            ("Status", "/DBInstanceStatus"),
+            ("Engine", "/Engine"),
+            ("Class", "/DBInstanceClass"),
+            ("Multi-AZ", "/MultiAZ"),
+        ],
+        ..Listing::new("Databases", query("rds", "DescribeDBInstances", "/DBInstances/*"))
+    }),
+    tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBInstanceArn"]}))),
+    stack: Some(&INSTANCE_STACK),
+    config: Some(&INSTANCE_ITEM),
+    ..BASE
+};
+
+pub const INSTANCE_STACK: StackType = StackType {
+    naming: Some(Naming { property: "DBInstanceIdentifier", chars_max: 63, is_lowercase: true }),
+    calls: Calls {
+        create: |properties| {
+            let operation = if has(properties, SOURCE) {
+                "CreateDBInstanceReadReplica"
+            } else if has(properties, SNAPSHOT) {
+                "RestoreDBInstanceFromDBSnapshot"
+            } else {
+                "CreateDBInstance"
+            };
+            Some((operation, converted(properties.clone()).into()))
+        },
+        // The operations that create copies lack these parameters. A replica has the password of its source.
+        complete: |id, properties| {
+            let mut settings =
+                only(properties, &["BackupRetentionPeriod", "PreferredBackupWindow", "PreferredMaintenanceWindow"]);
+            if !has(properties, SOURCE) {
+                settings.extend(only(properties, &["MasterUserPassword"]));
+            }
+            settings.retain(|_, value| value != "");
+            Vec::from_iter(modify_instance(id, settings).filter(|_| is_copy(properties)))
+        },
+        // The default parameter group is that of the same family.
+        lookup: |update| {
+            let group = update.old.canonical.get(PARAMETERS).filter(|_| update.is_removed(PARAMETERS))?;
+            Some(("DescribeDBParameterGroups", json!({PARAMETERS: group})))
+        },
+        update: update_instance,
+        delete: |id, _, snapshot| {
+            let request = match snapshot {
+                Some(name) => json!({"DBInstanceIdentifier": id, "FinalDBSnapshotIdentifier": name}),
+                None => json!({"DBInstanceIdentifier": id, "SkipFinalSnapshot": true}),
+            };
+            vec![("DeleteDBInstance", request)]
+        },
+        // A snapshot that the stack takes at the same time keeps the source busy.
+        on_error: |operation, e| {
+            let needs_source = ["CreateDBInstanceReadReplica", "CreateDBSnapshot"].contains(&operation);
+            if needs_source && e.message.contains("not in available state") { Reaction::Retry } else { Reaction::Fail }
+        },
+        ..Calls::NONE
+    },
+    lifecycle: &Instance,
+    attributes,
+    rules: Rules {
+        defaults,
+        unordered: &[GROUPS],
+        refused: &[
+            "AutomaticBackupReplicationKmsKeyId",
+            "AutomaticBackupReplicationRegion",
+            "AutomaticBackupReplicationRetentionPeriod",
+            "BackupTarget",
+            "CustomIAMInstanceProfile",
+            "DBClusterIdentifier",
+            "DBClusterSnapshotIdentifier",
+            "DBSecurityGroups",
+            "DeleteAutomatedBackups",
+            "Domain",
+            "DomainAuthSecretArn",
+            "DomainDnsIps",
+            "DomainFqdn",
+            "DomainIAMRoleName",
+            "DomainOu",
+            "MasterUserAuthenticationType",
+            "RestoreTime",
+            "SourceDBClusterIdentifier",
+            "SourceDBInstanceAutomatedBackupsArn",
+            "SourceDbiResourceId",
+            "TdeCredentialArn",
+            "TdeCredentialPassword",
+            "UseLatestRestorableTime",
+        ],
+        ignored: &[
+            "AdditionalStorageVolumes",
+            "AllowMajorVersionUpgrade",
+            "ApplyImmediately",
+            "AssociatedRoles",
+            "CACertificateIdentifier",
+            "CertificateRotationRestart",
+            "CharacterSetName",
+            "DBSystemId",
+            "DatabaseInsightsMode",
+            "DedicatedLogVolume",
+            "EnableCloudwatchLogsExports",
+            "EnablePerformanceInsights",
+            "EngineLifecycleSupport",
+            "Iops",
+            "LicenseModel",
+            "MaxAllocatedStorage",
+            "MonitoringInterval",
+            "MonitoringRoleArn",
+            "NcharCharacterSetName",
+            "NetworkType",
+            "PerformanceInsightsKMSKeyId",
+            "PerformanceInsightsRetentionPeriod",
+            "ProcessorFeatures",
+            "PromotionTier",
+            "ReplicaMode",
+            "SourceRegion",
+            "StorageThroughput",
+            "Timezone",
+            "UseDefaultProcessorFeatures",
+        ],
+        effect,
+        ..Rules::NONE
+    },
+    deletion: Deletion { is_asynchronous: true, has_snapshots: true, ..Deletion::DEFAULT },
+    drift: Drift { converted: read_instance, is_skipped: is_skipped_in_instance, ..Drift::DEFAULT },
+    ..StackType::DEFAULT
+};
+
+const INSTANCE_ITEM: ConfigType = ConfigType {
+    id: Some("/DbiResourceId"),
+    volatile: &["LatestRestorableTime"],
+    is_original: true,
+    extras: &[(Target::Entry("DBParameters"), Source::Call(CHECKED_PARAMETERS))],
+    links: &[
+        link("Is associated with DBSubnetGroup", "AWS::RDS::DBSubnetGroup", "/DBSubnetGroup/DBSubnetGroupName"),
+        link("Is associated with SecurityGroup", "AWS::EC2::SecurityGroup", "/VpcSecurityGroups/*/VpcSecurityGroupId"),
+    ],
+    ..ConfigType::DEFAULT
+};
+
+/// Checks the encryption of a copy's source.
+struct Instance;
+
+impl Lifecycle for Instance {
+    fn create<'w>(
+        &self,
+        work: &'w mut DynWork,
+        kind: &'static ResourceType,
+        properties: Properties,
+    ) -> Pending<'w, Value> {
+        Box::pin(async move {
+            if let Some(step) = describe_source(&properties).filter(|_| work.progress().id.is_empty()) {
+                let source = work.request(kind, step).await?;
+                check_source(&properties, &source).map_err(|reason| Stop::Failed(reason.to_owned()))?;
+            }
+            work.create_plain(kind, properties).await
+        })
+    }
+}
+
+fn read_instance(target: &Observed<'_>) -> Value {
+    let instance = &target.description;
+    json!({
+        "DBParameterGroupName": instance["DBParameterGroups"][0]["DBParameterGroupName"],
+        "DBSubnetGroupName": instance["DBSubnetGroup"]["DBSubnetGroupName"],
+        "EnableIAMDatabaseAuthentication": instance["IAMDatabaseAuthenticationEnabled"],
+        "VPCSecurityGroups": pluck(&instance["VpcSecurityGroups"], "VpcSecurityGroupId"),
+        "ManageMasterUserPassword": instance.get("MasterUserSecret").is_some(),
+    })
+}
+
+/// A copy inherits these from its source, whatever the template says. The zone changes with a failover.
+fn is_skipped_in_instance(target: &Observed<'_>, name: &str) -> bool {
+    let is_given = |name: &str| target.properties.get(name).is_some_and(|value| value != "");
+    let is_copy = is_given("SourceDBInstanceIdentifier") || is_given("DBSnapshotIdentifier");
+    let inherited = ["AllocatedStorage", "DBName", "EngineVersion", "MasterUsername", "StorageEncrypted"];
+    name == "AvailabilityZone" || (is_copy && inherited.contains(&name))
+}
+
+/// The parameters that rules check, if the instance's group sets them. A default group sets none.
+const CHECKED_PARAMETERS: Query = query("rds", "DescribeDBParameters", "/Parameters/*")
+    .with(|instance| {
+        let group = instance.description["DBParameterGroups"][0]["DBParameterGroupName"].as_str();
+        let filters = json!([{"Name": "parameter-name", "Values": ["rds.force_ssl"]}]);
+        let request = json!({"DBParameterGroupName": group, "Source": "user", "Filters": filters});
+        keep_if(group.is_some_and(|group| !group.starts_with("default.")), request)
+    })
+    .map(|parameter| pick(&parameter, &["ParameterName", "ParameterValue"]));

@@ -1,0 +1,21 @@
+//! RDS's types of resource.
+
+mod groups;
+mod instances;
+mod snapshots;
+
+use breakwater_descriptions::{ResourceType, ServiceDescription};
+
+pub static DESCRIPTION: ServiceDescription = ServiceDescription {
+    types: &[
+        &groups::SUBNET_GROUP,
+        &groups::PARAMETER_GROUP,
+        &groups::SUBSCRIPTION,
+        &instances::INSTANCE,
+        &snapshots::SNAPSHOT,
+    ],
+    schemas: &[include_str!("../../schemas.json")],
+    ..ServiceDescription::new("rds", "Amazon RDS")
+};
+
+const BASE: ResourceType = ResourceType::of_service("rds", "rds");
