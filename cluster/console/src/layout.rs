@@ -96,7 +96,7 @@ fn header(visitor: &Visitor<'_>, section: &str) -> Markup {
             div.who {
                 span.where { (visitor.console.region.as_str()) }
                 span.person title={(person.name()) " @ " (person.account.as_str())} {
-                    (person.name()) " @ " (person.account.as_str())
+                    bdi { (person.name()) span { " @ " (person.account.as_str()) } }
                 }
                 form method="post" action={(PATH) "/sign-out"} {
                     (token(visitor))
@@ -156,6 +156,24 @@ pub fn address(page: &str, field: &str, value: &str) -> String {
     format!("{PATH}/{page}?{field}={}", shapes::encoded(value))
 }
 
+/// Returns a page's URL, without the empty fields.
+pub fn url(page: &str, fields: &[(&str, &str)]) -> String {
+    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
+    let query: Vec<String> = fields.map(|(name, value)| format!("{name}={}", shapes::encoded(value))).collect();
+    format!("{PATH}/{page}?{}", query.join("&"))
+}
+
+/// Generated names and ARNs differ at their end, so the middle is left out.
+pub fn shortened(text: &str, chars_max: usize) -> String {
+    let chars: Vec<char> = text.chars().collect();
+    if chars.len() <= chars_max {
+        return text.to_owned();
+    }
+    let head = &chars[..chars_max / 2];
+    let tail = &chars[chars.len() - (chars_max - 1) / 2..];
+    head.iter().chain(&['…']).chain(tail).collect()
+}
+
 /// A part of a page whose call may have been denied: the page's other parts are shown all the same.
 pub fn part(heading: &str, content: Result<Markup, AwsError>) -> Markup {
     html! {
@@ -194,4 +212,14 @@ pub fn time(text: &str) -> Markup {
 
 pub fn moment(unix_s: i64) -> Markup {
     time(&shapes::time(unix_s))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_keep_both_ends() {
+        assert_eq!([shortened("äbcdefgh", 5), shortened("äbcde", 5)], ["äb…gh", "äbcde"]);
+    }
 }

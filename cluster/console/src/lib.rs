@@ -148,9 +148,7 @@ impl Console {
             (true, "mfa/enable") => pages::mfa::enable(&visitor).await,
             (true, "mfa/cancel") => pages::mfa::cancel(&visitor).await,
             (true, "mfa/remove") => pages::mfa::remove(&visitor).await,
-            (false, "roles") => pages::roles::show(&visitor).await,
             (false, "role") => pages::role::show(&visitor).await,
-            (false, "tables") => pages::tables::show(&visitor).await,
             (false, "table") => pages::table::show(&visitor).await,
             (false, "databases") => pages::databases::show_all(&visitor).await,
             (false, "database") => pages::databases::show(&visitor).await,
@@ -184,9 +182,7 @@ impl Console {
             (true, "metric-data") => pages::metric_data::read(&visitor).await,
             (false, "alarm") => pages::monitoring::alarm(&visitor).await,
             (false, "dashboard") => pages::monitoring::dashboard(&visitor).await,
-            (false, "topics") => pages::topics::show_all(&visitor).await,
             (false, "topic") => pages::topics::show(&visitor).await,
-            (false, "stacks") => pages::stacks::show_all(&visitor).await,
             (false, "stack") => pages::stacks::show(&visitor).await,
             (true, "stack/detect-drift") => pages::stack_drift::detect(&visitor).await,
             (false, "kms-keys") => pages::kms_keys::show_all(&visitor).await,
@@ -205,7 +201,13 @@ impl Console {
             (false, "resource") => pages::compliance::timeline::show(&visitor).await,
             (false, "events") => pages::events::show(&visitor).await,
             (false, "event") => pages::event::show(&visitor).await,
-            _ => pages::refused::missing(&visitor),
+            (false, pages::derived::INDEX) => pages::derived::show_index(&visitor),
+            (false, "list") => pages::derived::list::show(&visitor, asked.query.get("type").unwrap_or("")).await,
+            (false, "detail") => pages::derived::detail::show(&visitor).await,
+            (posted, path) => match pages::derived::type_of_list(path).filter(|_| !posted) {
+                Some(kind) => pages::derived::list::show(&visitor, kind).await,
+                None => pages::refused::missing(&visitor),
+            },
         }
     }
 }

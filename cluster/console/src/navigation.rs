@@ -7,10 +7,23 @@ use maud::{Markup, html};
 type Section = (&'static str, &'static str, &'static str);
 
 const GROUPS: &[(&str, &[Section])] = &[
-    ("Region", &[("", "Map", ""), ("experiments", "Experiments", "FIS")]),
+    ("Region", &[("", "Map", ""), ("catalog", "Resources", ""), ("experiments", "Experiments", "FIS")]),
     (
         "Compute",
-        &[("instances", "Instances", "EC2"), ("fleet", "Fleet", "SSM"), ("applications", "Applications", "Beanstalk")],
+        &[
+            ("instances", "Instances", "EC2"),
+            ("scaling-groups", "Auto Scaling groups", ""),
+            ("fleet", "Fleet", "SSM"),
+            ("applications", "Applications", "Beanstalk"),
+        ],
+    ),
+    (
+        "Network",
+        &[
+            ("vpcs", "VPCs", "EC2"),
+            ("security-groups", "Security groups", "EC2"),
+            ("load-balancers", "Load balancers", "ELB"),
+        ],
     ),
     (
         "Data",

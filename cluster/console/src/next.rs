@@ -2,7 +2,13 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 51] = [
+const PAGES: [&str; 57] = [
+    "catalog",
+    "list",
+    "detail",
+    "load-balancers",
+    "scaling-groups",
+    "vpcs",
     "identity",
     "users",
     "user",

@@ -16,6 +16,14 @@ const MapDom = (() => {
   const classes = (...names) => names.filter(Boolean).join(" ");
   const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
 
+  // Generated names differ at their end, so one that doesn't fit loses its middle.
+  const TAIL_CHARACTERS = 8;
+  function middleCut(name) {
+    const letters = [...name];
+    const tail = letters.splice(-TAIL_CHARACTERS).join("");
+    return [html("span", {class: "cut"}, letters.join("")), html("span", {class: "tail"}, tail)];
+  }
+
   const ICONS = {
     kill: "M8 2v6M4.6 4.2a5.2 5.2 0 1 0 6.8 0",
     pause: "M5.5 3.5v9M10.5 3.5v9",
@@ -42,5 +50,5 @@ const MapDom = (() => {
 
   const show = (container, ...children) => patch(container, html("div", {}, ...children));
 
-  return {html, svg, classes, count, icon, show};
+  return {html, svg, classes, count, middleCut, icon, show};
 })();

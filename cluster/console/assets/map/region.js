@@ -2,7 +2,7 @@
 "use strict";
 
 const MapRegion = (() => {
-  const {html, classes, count, icon} = MapDom;
+  const {html, classes, count, middleCut, icon} = MapDom;
   const LANES = [
     {kind: "control", hosts: "control", title: "Control plane"},
     {kind: "table", hosts: "dynamo", title: "Tables", noun: "table", page: "table?name="},
@@ -137,7 +137,7 @@ const MapRegion = (() => {
     const partitions = resource.kind === "table" && count(resource.partitions, "partition");
     const [tone, words] = resource.status ?? [null, [resource.account, resource.note || partitions].filter(Boolean).join(" · ")];
     return html("div", {class: classes("label", resource.parent && "child"), "data-name": resource.name},
-      html(tag, attributes, resource.name), words !== "" && html("small", {class: tone}, words));
+      html(tag, attributes, middleCut(resource.name)), words !== "" && html("small", {class: tone}, words));
   }
 
   function summaryChip(rest, isHere) {
@@ -156,7 +156,7 @@ const MapRegion = (() => {
     const instance = resource => {
       const {tag, attributes} = nameOf(resource, lane, view);
       const title = [attributes.title, resource.status?.[1] ?? "running"].join(", ");
-      return html(tag, {...attributes, title, class: classes("chip node", resource.status && "off"), "data-name": resource.name}, html("span", {}, resource.name));
+      return html(tag, {...attributes, title, class: classes("chip node", resource.status && "off"), "data-name": resource.name}, middleCut(resource.name));
     };
     return resources.length > 0 && html("div", {class: "instances"}, listed.map(instance),
       here.length > listed.length && html("button", {type: "button", class: "expand", "data-expand": lane.kind}, `${here.length - listed.length} more`));

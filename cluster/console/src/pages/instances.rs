@@ -12,6 +12,10 @@ fn name_tag(resource: &Value) -> &str {
     list(resource, "Tags").iter().find(|tag| tag["Key"] == "Name").map_or("", |tag| text(tag, "Value"))
 }
 
+fn detail_link(kind: &str, id: &str) -> Markup {
+    html! { a href=(derived::detail_address(kind, id)) { (id) } }
+}
+
 pub(super) fn table(id: &str, label: &str, headings: &[&str], rows: Vec<Markup>) -> Markup {
     if rows.is_empty() {
         return html! { p.faint { "There are no " (label.to_lowercase()) "." } };
@@ -48,7 +52,8 @@ async fn show_list(
             }
         }
     };
-    page(visitor, title, SECTION, &html! { (links) (part(title, content)) })
+    let section = if path == "volumes" { SECTION } else { path };
+    page(visitor, title, section, &html! { (links) (part(title, content)) })
 }
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
@@ -83,7 +88,7 @@ fn instance_table(response: &Value) -> Markup {
 fn volume_table(response: &Value) -> Markup {
     let rows = list(response, "Volumes").iter().map(|volume| {
         html! {
-            td.name { (text(volume, "VolumeId")) }
+            td.name { (detail_link("AWS::EC2::Volume", text(volume, "VolumeId"))) }
             td { (or_dash(name_tag(volume))) }
             td { (text(volume, "State")) }
             td { (volume["Size"]) " GiB" }
@@ -122,9 +127,9 @@ fn rules(permissions: &[Value]) -> Markup {
 fn group_table(response: &Value) -> Markup {
     let rows = list(response, "SecurityGroups").iter().map(|group| {
         html! {
-            td.name { (text(group, "GroupId")) }
-            td { (text(group, "GroupName")) }
-            td { (text(group, "VpcId")) }
+            td.id { (detail_link("AWS::EC2::SecurityGroup", text(group, "GroupId"))) }
+            td.name { (text(group, "GroupName")) }
+            td.id { (detail_link("AWS::EC2::VPC", text(group, "VpcId"))) }
             td { (rules(list(group, "IpPermissions"))) }
             td { (rules(list(group, "IpPermissionsEgress"))) }
         }

@@ -1,18 +1,11 @@
-//! A stack as a graph: each resource is in a column to the right of the resources that it needs.
+//! A stack as a graph: each resource is below the resources that it needs.
+//!
+//! Only the order is computed here. The browser wraps the layers to the width of the page, and `graph.js` draws the lines.
 
 use super::*;
+use crate::assets;
 use breakwater_templates::Template;
 use std::collections::{BTreeMap, BTreeSet};
-
-const NODE_WIDTH: usize = 200;
-const NODE_HEIGHT: usize = 56;
-const COLUMN_WIDTH: usize = NODE_WIDTH + 56;
-const ROW_HEIGHT: usize = NODE_HEIGHT + 12;
-const MARGIN: usize = 4;
-/// Resources without dependencies or dependents fill rows of at least this many columns.
-const COLUMNS_MIN: usize = 4;
-const NAME_CHARS_MAX: usize = 23;
-const DETAIL_CHARS_MAX: usize = 27;
 
 struct Node<'a> {
     name: &'a str,
@@ -86,56 +79,37 @@ fn groups(needs: &[Vec<usize>]) -> Vec<usize> {
     groups
 }
 
-/// Returns the column and the row of each node.
-fn cells(needs: &[Vec<usize>]) -> Vec<(usize, usize)> {
+/// Returns the layers of each group of connected nodes. The nodes without edges are the last group.
+fn layers(needs: &[Vec<usize>]) -> Vec<Vec<Vec<usize>>> {
     let mut dependents = vec![Vec::new(); needs.len()];
-    let mut cells: Vec<(usize, usize)> = Vec::new();
+    let mut depths: Vec<usize> = Vec::new();
     for (node, its_needs) in needs.iter().enumerate() {
         its_needs.iter().for_each(|need| dependents[*need].push(node));
-        cells.push((its_needs.iter().map(|need| cells[*need].0 + 1).max().unwrap_or(0), 0));
+        depths.push(its_needs.iter().map(|need| depths[*need] + 1).max().unwrap_or(0));
     }
     // A node that needs nothing moves next to its first dependent, so that its edges pass fewer nodes.
     for node in (0..needs.len()).filter(|node| needs[*node].is_empty()) {
-        cells[node].0 = dependents[node].iter().map(|dependent| cells[*dependent].0 - 1).min().unwrap_or(0);
+        depths[node] = dependents[node].iter().map(|dependent| depths[*dependent] - 1).min().unwrap_or(0);
     }
-    let (linked, isolated): (Vec<usize>, Vec<usize>) =
-        (0..needs.len()).partition(|node| !needs[*node].is_empty() || !dependents[*node].is_empty());
-    let columns = linked.iter().map(|node| cells[*node].0 + 1).max().unwrap_or(0);
-    let (mut rows, groups) = (0, groups(needs));
-    // Groups that no edge connects get rows of their own, so that their edges don't cross.
-    for group in BTreeSet::from_iter(linked.iter().map(|node| groups[*node])) {
-        let first_row = rows;
-        for column in 0..columns {
-            // Each node is as close to the average row of its needs as the nodes above it allow.
-            let average = |node: usize| {
-                needs[node].iter().map(|need| cells[*need].1).sum::<usize>().checked_div(needs[node].len())
-            };
-            let members = linked.iter().filter(|node| groups[**node] == group && cells[**node].0 == column);
-            let mut members: Vec<_> = members.map(|node| (average(*node), dependents[*node].first(), *node)).collect();
-            members.sort_by_key(|(row, dependent, node)| (row.unwrap_or(usize::MAX), *dependent, *node));
-            let mut next_row = first_row;
-            for (row, _, node) in members {
-                cells[node].1 = next_row.max(row.unwrap_or(0));
-                next_row = cells[node].1 + 1;
-            }
-            rows = rows.max(next_row);
+    let mut grouped: BTreeMap<usize, BTreeMap<usize, Vec<usize>>> = BTreeMap::new();
+    for (node, group) in groups(needs).into_iter().enumerate() {
+        let is_isolated = needs[node].is_empty() && dependents[node].is_empty();
+        let layers = grouped.entry(if is_isolated { usize::MAX } else { group }).or_default();
+        layers.entry(depths[node]).or_default().push(node);
+    }
+    // Sorting a layer by the average position of each node's needs avoids most crossings.
+    let mut positions = vec![0; needs.len()];
+    for layer in grouped.values_mut().flat_map(BTreeMap::values_mut) {
+        layer.sort_by_key(|node| {
+            let average =
+                needs[*node].iter().map(|need| positions[*need]).sum::<usize>().checked_div(needs[*node].len());
+            (average.unwrap_or(usize::MAX), dependents[*node].first().copied())
+        });
+        for (index, node) in layer.iter().enumerate() {
+            positions[*node] = (2 * index + 1) * 1_000 / layer.len();
         }
     }
-    let columns = columns.clamp(COLUMNS_MIN, COLUMNS_MIN + 1);
-    for (position, node) in isolated.into_iter().enumerate() {
-        cells[node] = (position % columns, rows + position / columns);
-    }
-    cells
-}
-
-/// Generated names differ at their end, so the middle is left out.
-fn shortened(text: &str, chars_max: usize) -> String {
-    let chars: Vec<char> = text.chars().collect();
-    if chars.len() <= chars_max {
-        return text.to_owned();
-    }
-    let (head, tail) = (&chars[..chars_max / 2], &chars[chars.len() - (chars_max - 1) / 2..]);
-    head.iter().chain(&['…']).chain(tail).collect()
+    grouped.into_values().map(|layers| layers.into_values().collect()).collect()
 }
 
 /// Returns the class that colours a node, and its status as text.
@@ -158,19 +132,18 @@ pub fn nested_address(resource: &Value) -> Option<String> {
     Some(layout::address("stack", "name", arn))
 }
 
-fn node(nodes: &[Node<'_>], node: &Node<'_>, (x, y): (usize, usize)) -> Markup {
+fn node(nodes: &[Node<'_>], node: &Node<'_>, needs: &[usize]) -> Markup {
     let (class, status) = state(node.resource);
-    let needs: Vec<&str> = node.needs.iter().map(|need| nodes[*need].name).collect();
-    let shape = html! {
-        g class={"node " (class)} data-resource=(node.name) transform={"translate(" (x) " " (y) ")"} {
-            title { (node.name) "\n" (node.kind) "\n" (status) @if !needs.is_empty() { "\nNeeds " (needs.join(", ")) } }
-            rect width=(NODE_WIDTH) height=(NODE_HEIGHT) rx="7" {}
-            text.logical x="9" y="18" { (shortened(node.name, NAME_CHARS_MAX)) }
-            text.kind x="9" y="33" { (shortened(node.kind.trim_start_matches("AWS::"), DETAIL_CHARS_MAX)) }
-            text.status x="9" y="48" { (shortened(&status, DETAIL_CHARS_MAX)) }
+    html! {
+        div class={"node " (class)} data-resource=(node.name) {
+            div.logical {
+                @match node.resource.and_then(nested_address) { Some(address) => { a href=(address) { (node.name) } } None => (node.name) }
+            }
+            div.kind { @for part in node.kind.trim_start_matches("AWS::").split_inclusive("::") { (part) wbr; } }
+            div.status { (status) }
+            @if !needs.is_empty() { div.needs { "Needs " (Vec::from_iter(needs.iter().map(|need| nodes[*need].name)).join(", ")) } }
         }
-    };
-    html! { @match node.resource.and_then(nested_address) { Some(address) => { a href=(address) { (shape) } } None => (shape) } }
+    }
 }
 
 /// Without the template, the graph has no edges.
@@ -181,26 +154,21 @@ pub fn graph(template: Option<&str>, resources: &[Value], is_deploying: bool) ->
         return html! { p.faint { "The stack has no resources." } };
     }
     let needs = direct_needs(&nodes);
-    let corner = |(column, row): (usize, usize)| (MARGIN + column * COLUMN_WIDTH, MARGIN + row * ROW_HEIGHT);
-    let corners: Vec<(usize, usize)> = cells(&needs).into_iter().map(corner).collect();
-    let (right, bottom) = corners.iter().fold((0, 0), |(right, bottom), (x, y)| (right.max(*x), bottom.max(*y)));
-    let edge = |from: usize, to: usize| {
-        let (x1, y1) = (corners[from].0 + NODE_WIDTH, corners[from].1 + NODE_HEIGHT / 2);
-        let (x2, y2) = (corners[to].0, corners[to].1 + NODE_HEIGHT / 2);
-        let middle = x1.midpoint(x2);
-        format!("M{x1} {y1}C{middle} {y1} {middle} {y2} {x2} {y2}")
-    };
-    let picture = html! {
-        svg #graph .graph width=(right + NODE_WIDTH + MARGIN) height=(bottom + NODE_HEIGHT + MARGIN) {
-            @for (to, its_needs) in needs.iter().enumerate() {
-                @for from in its_needs { path.edge data-from=(nodes[*from].name) data-to=(nodes[to].name) d=(edge(*from, to)) {} }
-            }
-            @for (one, corner) in nodes.iter().zip(&corners) { (node(&nodes, one, *corner)) }
-        }
-    };
     html! {
-        p.faint { "A line leads from a resource to those on its right that need it." }
-        (layout::scrolled("Graph", &picture))
+        p.faint { "Each resource is below those that it needs." }
+        div #graph .graph {
+            svg aria-hidden="true" {
+                @for (to, its_needs) in needs.iter().enumerate() {
+                    @for from in its_needs { path.edge data-from=(nodes[*from].name) data-to=(nodes[to].name) {} }
+                }
+            }
+            @for group in layers(&needs) {
+                div.layers {
+                    @for layer in group { div.layer { @for index in layer { (node(&nodes, &nodes[index], &needs[index])) } } }
+                }
+            }
+        }
+        (assets::script("graph.js"))
     }
 }
 
@@ -209,18 +177,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_follow_their_needs_and_never_share_a_cell() {
+    fn nodes_are_below_their_needs_and_grouped_by_their_edges() {
         let all: [&[usize]; 7] = [&[], &[0], &[0, 1], &[], &[2, 3], &[0], &[]];
         let nodes =
             all.map(|needs| Node { name: "", kind: "", resource: None, needs: needs.iter().copied().collect() });
         let needs = direct_needs(&nodes);
         assert_eq!(needs[2], [1]);
-        assert_eq!(cells(&needs), [(0, 0), (1, 1), (2, 1), (2, 2), (3, 1), (1, 0), (0, 3)]);
-        assert_eq!(cells(&[vec![], vec![], vec![0], vec![0], vec![1]]), [(0, 0), (0, 2), (1, 0), (1, 1), (1, 2)]);
-    }
-
-    #[test]
-    fn long_names_keep_both_ends() {
-        assert_eq!([shortened("äbcdefgh", 5), shortened("äbcde", 5)], ["äb…gh", "äbcde"]);
+        assert_eq!(layers(&needs), [vec![vec![0], vec![1, 5], vec![2, 3], vec![4]], vec![vec![6]]]);
+        let two_groups = layers(&[vec![], vec![], vec![0], vec![0], vec![1]]);
+        assert_eq!(two_groups, [[vec![0], vec![2, 3]], [vec![1], vec![4]]]);
     }
 }

@@ -5,35 +5,6 @@ use layout::{or_dash, part, scrolled};
 
 const SECTION: &str = "stacks";
 
-pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.asked.query.get("marker") {
-        Some(marker) => json!({"NextToken": marker}),
-        None => json!({}),
-    };
-    let mut response = match visitor.call("cloudformation", "DescribeStacks", request).await {
-        Ok(response) => response,
-        Err(e) => return failed(visitor, "Stacks", SECTION, &e),
-    };
-    let all = list(&response, "Stacks");
-    let rows = html! {
-        table #stacks {
-            thead { tr { th scope="col" { "Stack" } th scope="col" { "State" } th scope="col" { "Created" } th scope="col" { "Description" } } }
-            tbody {
-                @for one in all {
-                    tr {
-                        td.name { (layout::link("stack", "name", text(one, "StackName"))) }
-                        td { (text(one, "StackStatus")) } td { (second(one, "CreationTime")) } td { (or_dash(text(one, "Description"))) }
-                    }
-                }
-            }
-        }
-    };
-    let content =
-        html! { @if all.is_empty() { p.faint { "There are no stacks." } } @else { (scrolled("Stacks", &rows)) } };
-    response["Marker"] = response["NextToken"].take();
-    page(visitor, "Stacks", SECTION, &html! { div.card { (content) } (more(SECTION, &response)) })
-}
-
 fn outputs(stack: &Value) -> Markup {
     let rows = html! {
         table #outputs {
@@ -61,7 +32,11 @@ fn resources(response: &Value) -> Markup {
                         td.name { (text(one, "LogicalResourceId")) } td { (text(one, "ResourceType")) }
                         @let id = or_dash(text(one, "PhysicalResourceId"));
                         td.name {
-                            @match stack_graph::nested_address(one) { Some(address) => { a href=(address) { (short_name(id)) } } None => (id) }
+                            @match (stack_graph::nested_address(one), derived::address_in_stack(one)) {
+                                (Some(address), _) => { a href=(address) { (short_name(id)) } }
+                                (None, Some(address)) => { a href=(address) { (id) } }
+                                (None, None) => (id),
+                            }
                         }
                         td { (text(one, "ResourceStatus")) }
                         td { (stack_drift::badge(text(&one["DriftInformation"], "StackResourceDriftStatus"))) }

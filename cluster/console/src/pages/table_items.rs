@@ -176,11 +176,7 @@ fn type_hint(kind: &str) -> &'static str {
 /// Formats a value for display: scalars as they are, anything else as JSON.
 fn display_value(value: &Value) -> String {
     let simple = ["S", "N", "B"].iter().find_map(|kind| value[kind].as_str().map(str::to_owned));
-    let text = simple.unwrap_or_else(|| value.to_string());
-    match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
+    layout::shortened(&simple.unwrap_or_else(|| value.to_string()), VALUE_CHARACTERS_MAX)
 }
 
 pub fn items(found: &Value, keys: &Keys) -> Markup {

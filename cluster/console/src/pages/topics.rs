@@ -14,26 +14,6 @@ fn last(arn: &str) -> &str {
     arn.rsplit(':').next().unwrap_or_default()
 }
 
-pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.asked.query.get("marker") {
-        Some(marker) => json!({"NextToken": marker}),
-        None => json!({}),
-    };
-    let mut response = match visitor.call("sns", "ListTopics", request).await {
-        Ok(response) => response,
-        Err(e) => return failed(visitor, "Topics", SECTION, &e),
-    };
-    let all: Vec<&str> = list(&response, "Topics").iter().map(|topic| last(text(topic, "TopicArn"))).collect();
-    let content = html! {
-        div.card {
-            @if all.is_empty() { p.faint { "There are no topics." } }
-            ul { @for name in &all { li { (layout::link("topic", "name", name)) } } }
-        }
-    };
-    response["Marker"] = response["NextToken"].take();
-    page(visitor, "Topics", SECTION, &html! { (content) (more(SECTION, &response)) })
-}
-
 fn subscriptions(response: &Value) -> Markup {
     let all = list(response, "Subscriptions");
     let rows = html! {

@@ -7,7 +7,7 @@ pub mod rules;
 pub mod timeline;
 
 use super::*;
-use breakwater_iam::shapes::encoded;
+use layout::url;
 
 const SECTION: &str = "compliance";
 const PAGE_SIZE: usize = 50;
@@ -23,13 +23,6 @@ fn views(current: &str) -> Markup {
             @for (path, name) in VIEWS { a href={(PATH) "/" (path)} aria-current=[(path == current).then_some("page")] { (name) } }
         }
     }
-}
-
-/// Returns a page's URL, without the empty fields.
-fn url(page: &str, fields: &[(&str, &str)]) -> String {
-    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
-    let query: Vec<String> = fields.map(|(name, value)| format!("{name}={}", encoded(value))).collect();
-    format!("{PATH}/{page}?{}", query.join("&"))
 }
 
 fn query<'a>(visitor: &'a Visitor<'_>, name: &str) -> &'a str {

@@ -85,11 +85,7 @@ fn state(item: &Value) -> Value {
 }
 
 fn shortened(value: &Value) -> String {
-    let json = value.to_string();
-    match json.char_indices().nth(VALUE_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}…", &json[..end]),
-        None => json,
-    }
+    layout::shortened(&value.to_string(), VALUE_CHARACTERS_MAX)
 }
 
 fn changes(before: &Value, after: &Value) -> Markup {
