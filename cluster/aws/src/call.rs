@@ -1,5 +1,6 @@
 //! Who calls, when, from where, and until when an answer is of use.
 
+use crate::admission::Admission;
 use crate::audit::Pending;
 use crate::content::Content;
 use crate::session::Session;
@@ -118,6 +119,10 @@ pub struct Provenance {
     /// A key of the control store. The call's change is committed only if the key is absent, and stores the response
     /// there. No client can set it.
     pub receipt: Option<Arc<[u8]>>,
+    /// Tags with the prefix `aws:` for the resource that the call creates. No client can set them.
+    pub system_tags: Option<Arc<std::collections::BTreeMap<String, String>>>,
+    /// The check of the front door that it came through. It is set for the handler of a management call that writes.
+    pub admission: Option<Arc<dyn Admission>>,
 }
 
 /// One request, after its signature was found good.

@@ -1,7 +1,8 @@
 //! Applies injected errors and delays to the calls of clients.
 
+use breakwater_aws::admission::Admission;
 use breakwater_aws::arn::Arn;
-use breakwater_aws::authorize::{About, Admission, Authorizer, InjectedFault};
+use breakwater_aws::authorize::{About, Authorizer, InjectedFault};
 use breakwater_aws::call::{Call, Principal};
 use breakwater_aws::error::AwsError;
 use breakwater_faults_contract::api::{ApiFault, ApiFaults, DELAY_MS_MAX, Effect, ErrorKind};
@@ -84,13 +85,14 @@ fn error(service: &str, kind: ErrorKind) -> AwsError {
         (ErrorKind::Internal, "secretsmanager") => internal("InternalServiceError"),
         (ErrorKind::Internal, "sns") => internal("InternalErrorException"),
         (ErrorKind::Internal, "inspector2") => internal("InternalServerException"),
-        (ErrorKind::Internal, "application-autoscaling") => internal("InternalServiceException"),
+        (ErrorKind::Internal, "application-autoscaling" | "tagging") => internal("InternalServiceException"),
         (ErrorKind::Internal, "cloudtrail" | "config" | "monitoring") => internal("InternalFailure"),
         (ErrorKind::Internal, _) => AwsError::internal(""),
         (ErrorKind::Unavailable, _) => AwsError::unavailable(""),
         (ErrorKind::Throttling, "dynamodb") => AwsError::throttling(),
         (ErrorKind::Throttling, "s3") => AwsError::new("SlowDown", 503, "Please reduce your request rate."),
         (ErrorKind::Throttling, "inspector2") => AwsError::new("ThrottlingException", 429, "Rate exceeded"),
+        (ErrorKind::Throttling, "tagging") => AwsError::client("ThrottledException", "Rate exceeded"),
         (ErrorKind::Throttling, _) => AwsError { message: "Rate exceeded".into(), ..AwsError::throttling() },
     }
 }
@@ -110,7 +112,7 @@ impl Authorizer for DrawnFaults {
         self.authorizer.unique_id(principal)
     }
 
-    fn admission(&self) -> Option<&dyn Admission> {
+    fn admission(&self) -> Option<&Arc<dyn Admission>> {
         self.authorizer.admission()
     }
 

@@ -1,8 +1,8 @@
 //! What all operations of one service have in common: its name, its rules for tags and pages, and its errors for them.
 
 use crate::page::Page;
-use crate::tags::{Tag, Tags};
-use breakwater_aws::AwsError;
+use crate::tags::{Tag, Tags, is_system_tag, system_tags};
+use breakwater_aws::{AwsError, Call};
 use serde_json::{Value, json};
 
 const TAG_KEY_CHARS_MAX: usize = 128;
@@ -119,7 +119,7 @@ impl Api {
             tags.insert(key.clone(), value.clone());
         }
         let Tagging { tags_max, too_many_code, .. } = self.tagging;
-        if tags.len() > tags_max {
+        if tags.keys().filter(|key| !is_system_tag(key)).count() > tags_max {
             return Err(self.error(too_many_code, format!("A resource can have at most {tags_max} tags.")));
         }
         Ok(())
@@ -129,6 +129,21 @@ impl Api {
     pub fn new_tags(&self, added: &[Tag]) -> Result<Tags, AwsError> {
         let mut tags = Tags::new();
         self.add_tags(&mut tags, added).map(|()| tags)
+    }
+
+    /// Like [`Api::new_tags`], for a type that gets the system tags of its stack at AWS.
+    pub fn new_tags_of(&self, call: &Call, added: &[Tag]) -> Result<Tags, AwsError> {
+        let mut tags = system_tags(call);
+        self.add_tags(&mut tags, added).map(|()| tags)
+    }
+
+    /// Removes tags from those of a resource, unless one of them is a system tag.
+    pub fn remove_tags(&self, tags: &mut Tags, keys: &[String]) -> Result<(), AwsError> {
+        if keys.iter().any(|key| is_system_tag(key) && tags.contains_key(key)) {
+            return Err((self.invalid)("Tags whose keys begin with aws: can't be removed.".to_owned()));
+        }
+        tags.retain(|key, _| !keys.contains(key));
+        Ok(())
     }
 
     /// Returns tags in the form that the service's responses have.

@@ -1,6 +1,7 @@
 //! Calls from one service to another. They go through the front door, so they are authorized and audited like a
 //! client's.
 
+use crate::tags::Tags;
 use breakwater_aws::{AwsError, Call, Principal};
 use breakwater_build::boxed;
 use breakwater_types::Scope;
@@ -36,6 +37,8 @@ pub struct ServiceRequest {
     pub input: Value,
     /// See [`Client::call_once`].
     pub receipt: Option<Arc<[u8]>>,
+    /// See [`Client::with_system_tags`].
+    pub system_tags: Option<Arc<Tags>>,
 }
 
 /// A role that a service assumes.
@@ -82,14 +85,28 @@ impl Clients {
 
     /// Acts with the permissions of a principal that called this service earlier.
     pub fn as_stored_caller(&self, principal: Arc<Principal>) -> Client {
-        Client { clients: self.clone(), principal, is_forwarded: true, connection: None, attempts_max: 1 }
+        Client {
+            clients: self.clone(),
+            principal,
+            is_forwarded: true,
+            connection: None,
+            attempts_max: 1,
+            system_tags: None,
+        }
     }
 
     /// Acts with the permissions of a role. Sessions are cached, but the trust policy is checked each time.
     #[boxed]
     pub async fn as_role(&self, role: RoleRequest) -> Result<Client, AwsError> {
         let principal = self.gateway.assume(self.caller, role).await?;
-        Ok(Client { clients: self.clone(), principal, is_forwarded: false, connection: None, attempts_max: 1 })
+        Ok(Client {
+            clients: self.clone(),
+            principal,
+            is_forwarded: false,
+            connection: None,
+            attempts_max: 1,
+            system_tags: None,
+        })
     }
 }
 
@@ -108,6 +125,7 @@ pub struct Client {
     is_forwarded: bool,
     connection: Option<Connection>,
     attempts_max: usize,
+    system_tags: Option<Arc<Tags>>,
 }
 
 impl Client {
@@ -115,6 +133,13 @@ impl Client {
     #[must_use]
     pub fn with_attempts(self, attempts_max: usize) -> Client {
         Client { attempts_max, ..self }
+    }
+
+    /// Gives tags with the prefix `aws:` to the resources that its calls create. They are no part of a request, so no
+    /// policy sees them, and they need no permission.
+    #[must_use]
+    pub fn with_system_tags(self, tags: Option<Tags>) -> Client {
+        Client { system_tags: tags.map(Arc::new), ..self }
     }
 
     pub fn principal(&self) -> &Arc<Principal> {
@@ -184,6 +209,16 @@ impl Client {
     fn request(&self, service: &'static str, operation: &'static str, input: Value) -> ServiceRequest {
         let (caller, principal, is_forwarded) = (self.clients.caller, self.principal.clone(), self.is_forwarded);
         let connection = self.connection;
-        ServiceRequest { caller, principal, is_forwarded, connection, service, operation, input, receipt: None }
+        ServiceRequest {
+            caller,
+            principal,
+            is_forwarded,
+            connection,
+            service,
+            operation,
+            input,
+            receipt: None,
+            system_tags: self.system_tags.clone(),
+        }
     }
 }

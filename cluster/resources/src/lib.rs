@@ -4,8 +4,8 @@
 //! | --- | --- |
 //! | describe a service and its resources | [`Api`], [`ResourceKind`], [`Record`], [`Tagged`] |
 //! | declare an operation | [`ResourceOperation`], [`operation!`]; [`AddTags`], [`RemoveTags`], [`ListTags`] |
-//! | read, change and list records | [`ServiceContext`] |
-//! | work in the background | [`Task`], [`Pass`] |
+//! | read, change and list records | [`ServiceContext`]; [`SortedListings`] for another order than that of keys |
+//! | work in the background | [`Task`], [`Pass`]; [`Expire`] |
 //! | evaluate or expand users' input | [`evaluate`], [`Evaluator`], [`Budget`] |
 //! | call another service | [`Clients`], [`Client`] |
 //! | start a service | [`Platform`] |
@@ -26,6 +26,7 @@ mod platform;
 mod resource_kind;
 pub mod resource_policies;
 mod scan;
+mod sorted_listings;
 mod store;
 mod stored_caller;
 mod tags;
@@ -52,9 +53,10 @@ pub use page::Page;
 pub use platform::Platform;
 pub use resource_kind::{Record, ResourceKind, TagAccess, Tagged, name_in};
 pub use scan::Scan;
+pub use sorted_listings::{Cursor, SortedListings, SortedQuery};
 pub use store::{Change, Store, Versioned, put};
 pub use stored_caller::StoredCaller;
-pub use tags::{Tag, Tags, list_or_map, request_tags, resource_tags, tagging};
-pub use task::{Leadership, Pass, RecordScan, Task, TaskError, TaskMetrics, TaskStatus, Tasks};
+pub use tags::{Tag, Tags, is_system_tag, list_or_map, request_tags, resource_tags, system_tags, tagging, user_tags};
+pub use task::{Expire, Expiring, Leadership, Pass, RecordScan, Task, TaskError, TaskMetrics, TaskStatus, Tasks};
 pub use window::{name_with_time, window_began};
 pub use wire::{Blob, seconds};

@@ -1,11 +1,27 @@
 //! Tags in requests, and the condition keys of tags.
 
-use breakwater_aws::ConditionKeys;
+use breakwater_aws::{Call, ConditionKeys};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 
 /// The tags of a stored resource.
 pub type Tags = BTreeMap<String, String>;
+
+/// Whether only a service can set a tag with this key. Such tags stay until their resource is deleted, don't count
+/// toward its limit, and aren't copied.
+pub fn is_system_tag(key: &str) -> bool {
+    key.starts_with("aws:")
+}
+
+/// Returns the system tags for the resource that a call creates. See [`crate::Client::with_system_tags`].
+pub fn system_tags(call: &Call) -> Tags {
+    call.provenance.system_tags.as_deref().cloned().unwrap_or_default()
+}
+
+/// Returns the tags that aren't system tags.
+pub fn user_tags(tags: &Tags) -> Tags {
+    tags.iter().filter(|(key, _)| !is_system_tag(key)).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
 
 /// A tag in the form that most services' requests use.
 #[derive(Clone, Debug, Deserialize)]

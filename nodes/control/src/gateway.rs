@@ -51,6 +51,8 @@ fn origin(request: &ServiceRequest) -> Origin {
             referer: None,
             called_via: request.is_forwarded.then_some(request.caller),
             receipt: request.receipt.clone(),
+            system_tags: request.system_tags.clone(),
+            admission: None,
         },
     }
 }
@@ -92,6 +94,7 @@ impl FrontGateway {
             operation: "CreateServiceLinkedRole",
             input: json!({"AWSServiceName": service}),
             receipt: None,
+            system_tags: None,
         })
         .await
     }

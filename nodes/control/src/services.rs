@@ -51,6 +51,7 @@ pub fn described_services() -> Vec<(&'static dyn Covered, &'static ServiceDescri
         (breakwater_cloudformation::service(), &breakwater_cloudformation::DESCRIPTION),
         (breakwater_elasticbeanstalk::service(), &breakwater_elasticbeanstalk::DESCRIPTION),
         (breakwater_fis::service(), &breakwater_fis::DESCRIPTION),
+        (breakwater_tagging::service(), &breakwater_tagging::DESCRIPTION),
         (breakwater_dynamodb_management::service(), &breakwater_dynamodb_management::DESCRIPTION),
         (dynamodb::streams_service(), &breakwater_dynamodb_management::DESCRIPTION),
     ]
@@ -119,6 +120,7 @@ pub fn start(
         breakwater_ssm::Parts { keys: keys.clone(), iam, ec2: ec2.mirror(), first_account, instance_role },
     );
     breakwater_inspector2::start(platform, ec2.mirror(), pages);
+    breakwater_tagging::start(platform);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?, keys.clone()).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(
         platform,
@@ -133,16 +135,8 @@ pub fn start(
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
     let web = breakwater_s3::web_handler(platform, s3.clone());
-    let readers = breakwater_config::Readers::default()
-        .with(breakwater_dynamodb_management::service(), &node.tables)
-        .with(breakwater_ec2::service(), &ec2)
-        .with_launch_templates(breakwater_ec2::merge_launch_template)
-        .with(breakwater_elasticache::service(), &caches)
-        .with(breakwater_rds::service(), &rds)
-        .with(breakwater_s3::service(), &s3)
-        .with(breakwater_sns::service(), &sns);
     let (audit, history_interval) = (node.audit.clone(), settings.config_history_every);
-    breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
+    breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), history_interval);
     let instances = View { mirror: ec2.mirror() };
     let names = instances.clone();
     let alarm_target = ec2.clone();
@@ -173,7 +167,7 @@ pub fn start(
     breakwater_cloudtrail::start(platform, node.audit, periods, Arc::new(Buckets(s3)));
 
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
-    platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
+    platform.tasks.spawn(ExpireEvents { clock: platform.clock.clone(), kinds });
     let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
     let engines =
         EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances, certificates };

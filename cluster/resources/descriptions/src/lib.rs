@@ -17,6 +17,7 @@
 pub mod catalog;
 pub mod config;
 pub mod json;
+pub mod proposal;
 mod query;
 mod reading;
 mod resource_type;
@@ -25,6 +26,6 @@ pub mod tags;
 
 pub use breakwater_aws::audit::NameInArn;
 pub use catalog::ServiceDescription;
-pub use query::{Caller, Query, Resource, is_absent, query};
+pub use query::{Caller, PageToken, Query, Resource, is_absent, query};
 pub use resource_type::{ArnForm, Facet, Find, Listing, NOT_AT_AWS, ResourceType};
 pub use tags::{Form, TagSource, Tagging};

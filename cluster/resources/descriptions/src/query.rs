@@ -16,6 +16,29 @@ const PAGE_TOKENS: [(&str, &str); 6] = [
     ("LastEvaluatedTableName", "ExclusiveStartTableName"),
 ];
 
+/// The page token in a request.
+#[derive(Clone, Copy)]
+pub struct PageToken<'t> {
+    /// The member of the request that has it.
+    pub member: &'static str,
+    pub value: &'t str,
+}
+
+impl<'t> PageToken<'t> {
+    /// Returns None unless some service has its page tokens in `member`.
+    pub fn new(member: &str, value: &'t str) -> Option<PageToken<'t>> {
+        PAGE_TOKENS.iter().find(|(_, known)| *known == member).map(|(_, member)| PageToken { member, value })
+    }
+
+    pub fn of(request: &'t Value) -> Option<PageToken<'t>> {
+        PAGE_TOKENS.iter().find_map(|(_, member)| Some(PageToken { member, value: request[*member].as_str()? }))
+    }
+
+    pub fn add_to(self, request: &mut Value) {
+        request[self.member] = self.value.into();
+    }
+}
+
 /// Calls the operations of any service, with the permissions of one principal.
 pub trait Caller: Sync {
     fn send(

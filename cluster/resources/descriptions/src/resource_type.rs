@@ -52,11 +52,15 @@ pub struct ArnForm {
     pub name: NameInArn,
     /// CloudTrail's name for the type, if it has its own.
     pub trail_name: Option<&'static str>,
+    /// Whether [`Find`] can read a resource by what its ARN has. If not, it is searched for in the list.
+    pub has_id: bool,
+    /// Whether an ARN that the description lacks has an account.
+    pub has_account: bool,
 }
 
 impl ArnForm {
     pub const fn new(word: &'static str) -> ArnForm {
-        ArnForm { word, policy_word: word, name: NameInArn::Last, trail_name: None }
+        ArnForm { word, policy_word: word, name: NameInArn::Last, trail_name: None, has_id: true, has_account: true }
     }
 }
 
@@ -180,7 +184,9 @@ impl ResourceType {
         let listing = self.listing.as_ref()?;
         text_at(description, listing.arn).or_else(|| {
             let id = text_at(description, listing.arn_id).unwrap_or_else(|| id.to_owned());
-            Some(scope.arn(self.service, &format!("{}/{id}", self.arn?.word)))
+            let form = self.arn?;
+            let account = if form.has_account { scope.account.as_str() } else { "" };
+            Some(format!("arn:aws:{}:{}:{account}:{}/{id}", self.service, scope.region, form.word))
         })
     }
 

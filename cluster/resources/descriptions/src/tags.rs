@@ -3,7 +3,7 @@
 use crate::query::{Caller, Query, query};
 use crate::stack::{Properties, Step, is_reference, list, renamed, text};
 use breakwater_aws::AwsError;
-use breakwater_resources::Tags;
+use breakwater_resources::{Tags, is_system_tag};
 use serde_json::{Value, json};
 
 /// The members of descriptions that have tags.
@@ -158,7 +158,8 @@ impl Tagging {
                     .collect();
             }
             Form::Set => {
-                current.retain(|key, _| !change.removed.contains(key));
+                // The service keeps system tags by itself, and policies must not see their keys.
+                current.retain(|key, _| !change.removed.contains(key) && !is_system_tag(key));
                 current.extend(change.added.clone());
                 return match current.is_empty() {
                     true => vec![(self.remove, (self.resource)(id, description))],
@@ -274,6 +275,9 @@ mod tests {
         let steps = |current| tagging.steps("b", &Value::Null, &change, tags(current));
         let request = json!({"Bucket": "b", "Tagging": {"TagSet": [{"Key": "user", "Value": "2"}]}});
         assert_eq!(steps(json!({"old": "1", "user": "2"})), [("PutBucketTagging", request)]);
-        assert_eq!(steps(json!({"old": "1"})), [("DeleteBucketTagging", json!({"Bucket": "b"}))]);
+        assert_eq!(
+            steps(json!({"old": "1", "aws:cloudformation:stack-name": "s"})),
+            [("DeleteBucketTagging", json!({"Bucket": "b"}))]
+        );
     }
 }

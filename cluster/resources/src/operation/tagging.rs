@@ -22,6 +22,7 @@ async fn edit<C: ServiceContext>(ctx: &C, call: &Call, arn: &str, edit: EditTags
     ctx.commit(call, || async {
         let (access, entry) = stored(ctx, call, arn).await?;
         let (write, tags) = (access.edit)(entry.key.to_vec(), &entry.value, edit)?;
+        ctx.admit_tags(call, arn, &tags).await?;
         let mut response = json!({});
         if C::API.tagging.returns_tags {
             response[C::API.tagging.member] = C::API.describe_tags(&tags);
@@ -38,9 +39,9 @@ async fn edit<C: ServiceContext>(ctx: &C, call: &Call, arn: &str, edit: EditTags
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AddRequest {
-    #[serde(alias = "ResourceARN", alias = "ResourceName")]
+    #[serde(alias = "ResourceARN", alias = "ResourceName", alias = "resourceArn")]
     resource_arn: String,
-    #[serde(deserialize_with = "list_or_map")]
+    #[serde(alias = "tags", deserialize_with = "list_or_map")]
     tags: Vec<Tag>,
 }
 
@@ -67,8 +68,9 @@ impl<C: ServiceContext> ResourceOperation for AddTags<C> {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RemoveRequest {
-    #[serde(alias = "ResourceARN", alias = "ResourceName")]
+    #[serde(alias = "ResourceARN", alias = "ResourceName", alias = "resourceArn")]
     resource_arn: String,
+    #[serde(alias = "tagKeys", default)]
     tag_keys: Vec<String>,
 }
 
@@ -88,10 +90,7 @@ impl<C: ServiceContext> ResourceOperation for RemoveTags<C> {
     }
 
     async fn handle(ctx: &Arc<C>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        let remove = |tags: &mut Tags| {
-            tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(())
-        };
+        let remove = |tags: &mut Tags| C::API.remove_tags(tags, &request.tag_keys);
         edit(&**ctx, call, &request.resource_arn, &remove).await
     }
 }
@@ -99,7 +98,7 @@ impl<C: ServiceContext> ResourceOperation for RemoveTags<C> {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ListRequest {
-    #[serde(alias = "ResourceARN", alias = "ResourceName")]
+    #[serde(alias = "ResourceARN", alias = "ResourceName", alias = "resourceArn")]
     resource_arn: String,
     limit: Option<usize>,
     next_token: Option<String>,

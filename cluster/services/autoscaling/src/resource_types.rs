@@ -62,7 +62,7 @@ fn update_target(update: &Update<'_>) -> Vec<Step> {
 
 const TARGET: ResourceType = ResourceType {
     name: "AWS::ApplicationAutoScaling::ScalableTarget",
-    arn: Some(ArnForm::new("scalable-target")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("scalable-target") }),
     find: Some(Find::new("DescribeScalableTargets", "/ScalableTargets/0", |id| describe_request(id))),
     listing: Some(Listing {
         more: &[TARGETS.with(|_| json!({"ServiceNamespace": "rds"}))],

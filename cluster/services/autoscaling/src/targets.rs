@@ -54,7 +54,7 @@ impl ResourceOperation for RegisterScalableTarget {
                         min,
                         max,
                         suspended: Suspended::default(),
-                        tags: API.new_tags(&request.tags)?,
+                        tags: API.new_tags_of(call, &request.tags)?,
                         created_unix_ms: ctx.clock.unix_ms(),
                     };
                     (Compare::Absent(key.clone()), target)

@@ -1,7 +1,7 @@
 //! Gives a resource its own tags and those of its stack.
 //!
 //! A service's refusal of the resource's own tags fails the resource. If it refuses only the stack's, the resource goes
-//! without them, and its event says so.
+//! without them, and its event says so. The system tags travel beside the creation's request, so nothing refuses them.
 
 use crate::prelude::*;
 use crate::record::ResourceDetails;
@@ -10,6 +10,7 @@ use breakwater_descriptions::stack::{Comparison, Properties, Stop, is_missing};
 use breakwater_descriptions::tags::{TagChange, described_tags, merge_tags, read_tags};
 use breakwater_descriptions::{Form, ResourceType, Tagging};
 use breakwater_resources::{Attempted, Tags};
+use breakwater_types::formats::INTEGRITY;
 
 impl Stack {
     /// The tags that the current update or rollback takes from a resource, if they aren't those of the plan.
@@ -59,8 +60,27 @@ impl Worker {
         }
     }
 
+    /// Returns None while there may be nodes that treat system tags like any others.
+    fn system_tags(&self) -> Option<Tags> {
+        let values =
+            [("stack-name", &self.stack.name), ("stack-id", &self.stack.id), ("logical-id", &self.resource.logical)];
+        let tags = values.into_iter().map(|(name, value)| (format!("aws:cloudformation:{name}"), value.clone()));
+        self.ctx.require(INTEGRITY, "A system tag").is_ok().then(|| tags.collect())
+    }
+
     /// Creates a resource with its tags, so that policies can require them. Returns its attributes, and a notice.
     pub async fn create_tagged(
+        &mut self,
+        kind: &'static ResourceType,
+        properties: Properties,
+    ) -> Result<(Value, String), Stop> {
+        self.set_system_tags(kind.tagging.and_then(|_| self.system_tags()));
+        let outcome = self.create_with_user_tags(kind, properties).await;
+        self.set_system_tags(None);
+        outcome
+    }
+
+    async fn create_with_user_tags(
         &mut self,
         kind: &'static ResourceType,
         properties: Properties,

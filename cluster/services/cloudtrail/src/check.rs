@@ -4,7 +4,7 @@ use super::errors;
 use breakwater_audit::trails::{SPELLS_MAX, Trail};
 use breakwater_aws::AwsError;
 use breakwater_meta::records::to_stored;
-use breakwater_resources::Tag;
+use breakwater_resources::{Tag, user_tags};
 use std::collections::BTreeMap;
 
 const NAME_MIN: usize = 3;
@@ -133,7 +133,7 @@ pub fn tags(tags: &[Tag]) -> Result<(), AwsError> {
 pub fn add_tags(known: &mut BTreeMap<String, String>, more: &[Tag]) -> Result<(), AwsError> {
     tags(more)?;
     known.extend(more.iter().map(|tag| (tag.key.clone(), tag.value.clone())));
-    if known.len() > TAGS_MAX { Err(errors::too_many_tags(TAGS_MAX)) } else { Ok(()) }
+    if user_tags(known).len() > TAGS_MAX { Err(errors::too_many_tags(TAGS_MAX)) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::context::resources;
 use crate::prelude::*;
 use breakwater_aws::Arn;
 use breakwater_meta::Compare;
-use breakwater_resources::{ListQuery, list, seconds};
+use breakwater_resources::{ListQuery, list, seconds, system_tags};
 
 const NAME_CHARS_MAX: usize = 255;
 const WIDGETS_MAX: usize = 500;
@@ -140,7 +140,7 @@ impl ResourceOperation for PutDashboard {
             let stored = ctx.store().find::<Dashboard>(call, key.clone()).await?;
             let (compare, mut tags) = match stored {
                 Some(stored) => (stored.unchanged(), stored.record.tags),
-                None => (Compare::Absent(key.clone()), Tags::new()),
+                None => (Compare::Absent(key.clone()), system_tags(call)),
             };
             API.add_tags(&mut tags, &request.tags)?;
             let body = request.dashboard_body.clone();

@@ -26,7 +26,7 @@ fn recorder(properties: &Properties) -> Option<Step> {
 
 const RECORDER: ResourceType = ResourceType {
     name: "AWS::Config::ConfigurationRecorder",
-    arn: Some(ArnForm { name: NameInArn::First, ..ArnForm::new("configuration-recorder") }),
+    arn: Some(ArnForm { name: NameInArn::First, has_id: false, ..ArnForm::new("configuration-recorder") }),
     find: Some(Find::new("DescribeConfigurationRecorders", "", |id| json!({"ConfigurationRecorderNames": [id]}))),
     listing: Some(Listing {
         id: "/Name",
@@ -76,7 +76,15 @@ const RECORDER_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
-const RECORDER_ITEM: ConfigType = ConfigType { keeps_spelling: true, ..ConfigType::DEFAULT };
+const RECORDER_ITEM: ConfigType = ConfigType {
+    keeps_spelling: true,
+    complete: |draft| {
+        draft.copy("", &[("Name", "Id")]);
+        draft.fill("/RecordingGroup", &json!({"ResourceTypes": [], "ExclusionByResourceTypes": {"ResourceTypes": []}}));
+        draft.fill("/RecordingMode", &json!({"RecordingModeOverrides": []}));
+    },
+    ..ConfigType::DEFAULT
+};
 
 fn channel(properties: &Properties) -> Option<Step> {
     let request = camel_case(properties.clone().into());
@@ -125,7 +133,7 @@ fn rule(properties: &Properties) -> Option<Step> {
 
 const RULE: ResourceType = ResourceType {
     name: "AWS::Config::ConfigRule",
-    arn: Some(ArnForm::new("config-rule")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("config-rule") }),
     find: Some(Find::new("DescribeConfigRules", "/ConfigRules/0", |id| json!({"ConfigRuleNames": [id]}))),
     listing: Some(Listing {
         id: "/ConfigRuleName",

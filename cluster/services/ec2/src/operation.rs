@@ -4,29 +4,31 @@
 //! `DryRun`, `ClientToken`, `TagSpecifications`, `Filters`, `MaxResults` and `NextToken`. The adapter reads those
 //! members, so requests don't list them.
 
+mod listing;
+
 use crate::client_tokens::ClientToken;
 use crate::context::Context;
-use crate::errors::{invalid_combination, invalid_value, unauthorized};
-use crate::filters::{Filter, FilterPaths, Filters};
+use crate::errors::{invalid_value, unauthorized};
+use crate::filters::Filter;
 use crate::instances::profiles;
 use crate::kinds::Kind;
 use crate::store::Store;
-use crate::{API, networks, tags};
+use crate::{admission, networks, tags};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_audit::outbox;
-use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Decisions, Operation, OperationEntry, Part, Plane};
+use breakwater_aws::{
+    Access, Arn, AwsError, Call, ConditionKeys, Decisions, EnforcedRules, Operation, OperationEntry, Part, Plane,
+};
 use breakwater_build::boxed;
-use breakwater_compute_contract::Resource;
-use breakwater_resources::{Action, Names, Page, Tag, Tags, request_tags, resource_tags};
+use breakwater_resources::{Action, Names, Tag, Tags, request_tags, resource_tags};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error as _};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 const RESOURCES_MAX: usize = 1_000;
-const PAGE_SIZES: std::ops::RangeInclusive<i64> = 1..=1_000;
 const CREATE_TAGS: &str = "ec2:CreateTags";
 const OWN_TAG_KEY: &str = "ec2:ResourceTag/${TagKey}";
 
@@ -209,7 +211,8 @@ impl CommonMembers {
             let word = &other.resource_type;
             return Err(invalid_value(format!("'{word}' is not a valid taggable resource type for this operation.")));
         }
-        creates.iter().map(|kind| Ok((kind.word, tags::added(call, Tags::new(), &self.tags_for(*kind))?))).collect()
+        let tags_of = |kind: Kind| tags::added(call, tags::of_stack(call, kind, creates), &self.tags_for(kind));
+        creates.iter().map(|kind| Ok((kind.word, tags_of(*kind)?))).collect()
     }
 }
 
@@ -217,9 +220,13 @@ impl CommonMembers {
 pub struct Invocation<'a> {
     pub ctx: &'a Arc<Context>,
     pub call: &'a Call,
+    /// The operation's.
+    name: &'static str,
     common: &'a CommonMembers,
     new_tags: BTreeMap<&'static str, Tags>,
     token: Option<ClientToken>,
+    /// None unless the account enforces rules on the operation.
+    pub(crate) rules: Option<Box<dyn EnforcedRules>>,
 }
 
 type Change<'c> = dyn Fn(&mut Store<'_>) -> Result<Value, AwsError> + Send + Sync + 'c;
@@ -231,6 +238,18 @@ impl<'a> Invocation<'a> {
 
     pub fn filters(&self) -> &[Filter] {
         &self.common.filters
+    }
+
+    /// A handler runs for a dry run only to be checked against enforced rules. It must then have no effect.
+    pub fn is_dry_run(&self) -> bool {
+        self.common.dry_run
+    }
+
+    /// Returns a store on which a transaction can run without being committed.
+    pub(crate) async fn scratch_store(&self) -> Result<Store<'a>, AwsError> {
+        let mut store = self.read().await?;
+        store.new_tags.clone_from(&self.new_tags);
+        Ok(store)
     }
 
     pub async fn read(&self) -> Result<Store<'a>, AwsError> {
@@ -249,6 +268,16 @@ impl<'a> Invocation<'a> {
     #[boxed]
     async fn commit<'c>(&self, change: &Change<'c>) -> Result<Value, AwsError> {
         let call = self.call;
+        if let Some(rules) = &self.rules {
+            let mut store = self.scratch_store().await?;
+            if let Err(error) = change(&mut store) {
+                return self.earlier_response().await?.ok_or(error);
+            }
+            self.admit(&**rules, &store).await?;
+        }
+        if self.is_dry_run() {
+            return Err(admission::dry_run());
+        }
         let committed = self.ctx.transact(&call.scope.account, call.deadline, |store| {
             store.new_tags.clone_from(&self.new_tags);
             let response = change(store)?;
@@ -273,44 +302,6 @@ impl<'a> Invocation<'a> {
     async fn earlier_response(&self) -> Result<Option<Value>, AwsError> {
         let Some(token) = &self.token else { return Ok(None) };
         token.earlier_response(&self.ctx.platform.meta, self.call).await
-    }
-
-    /// The whole of a usual Describe operation: the records with these ids, or all, filtered and paged under `member`.
-    pub async fn describe<R: Resource>(
-        &self,
-        member: &str,
-        ids: &[String],
-        paths: FilterPaths,
-        describe: impl Fn(&Store<'_>, &R) -> Result<Value, AwsError> + Send,
-    ) -> Result<Value, AwsError> {
-        let store = self.read().await?;
-        if !ids.is_empty() && self.common.max_results.is_some() {
-            return Err(invalid_combination("A list of ids cannot be used with the parameter maxResults"));
-        }
-        let records: Vec<R> = match ids {
-            [] => store.all()?,
-            _ => ids.iter().collect::<BTreeSet<_>>().into_iter().map(|id| store.get(id)).collect::<Result<_, _>>()?,
-        };
-        let described = records.iter().map(|record| Ok((record.id().to_owned(), describe(&store, record)?)));
-        self.page(member, described.collect::<Result<_, AwsError>>()?, paths)
-    }
-
-    /// Filters descriptions, and returns one page of them under `member`, in the order of their unique names.
-    pub fn page(&self, member: &str, mut all: Vec<(String, Value)>, paths: FilterPaths) -> Result<Value, AwsError> {
-        let filters = Filters::new(&self.common.filters, paths)?;
-        all.retain(|(_, description)| filters.accept(description));
-        all.sort_by(|a, b| a.0.cmp(&b.0));
-        let size = match self.common.max_results {
-            Some(size) if size < *PAGE_SIZES.start() => {
-                return Err(invalid_value(format!("Value ( {size} ) for parameter maxResults is invalid.")));
-            }
-            Some(size) => size.min(*PAGE_SIZES.end()) as usize,
-            None => all.len().max(1),
-        };
-        let page = Page::of(all, self.common.next_token.as_deref().filter(|token| !token.is_empty()), size);
-        let page =
-            page.ok_or_else(|| AwsError::client("InvalidPaginationToken", "The pagination token is invalid."))?;
-        Ok(API.page_response(member, page, |description| description))
     }
 }
 
@@ -454,12 +445,13 @@ async fn begin<'a>(
     (common, digest): (&'a CommonMembers, &'a [u8]),
 ) -> Result<Result<Invocation<'a>, Value>, AwsError> {
     let new_tags = common.new_tags(call, creates)?;
-    if common.dry_run {
-        return Err(AwsError::new("DryRunOperation", 412, "Request would have succeeded, but DryRun flag is set."));
+    let rules = admission::rules(call, name).await?;
+    if common.dry_run && rules.is_none() {
+        return Err(admission::dry_run());
     }
-    let token = common.client_token.as_deref().filter(|token| !token.is_empty());
+    let token = common.client_token.as_deref().filter(|token| !token.is_empty() && !common.dry_run);
     let token = token.map(|token| ClientToken::new(call, name, token, digest)).transpose()?;
-    let op = Invocation { ctx, call, common, new_tags, token };
+    let op = Invocation { ctx, call, name, common, new_tags, token, rules };
     Ok(op.earlier_response().await?.map_or(Ok(op), Err))
 }
 
@@ -514,7 +506,10 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
         match (begin((ctx, call), (T::NAME, T::CREATES), (&prepared.common, &prepared.digest)).await, prepared.error) {
             (Ok(Err(earlier_response)), _) => Ok(earlier_response),
             (_, Some(error)) | (Err(error), None) => Err(error),
-            (Ok(Ok(op)), None) => T::handle(&op, &prepared.request).await,
+            (Ok(Ok(op)), None) => {
+                let result = T::handle(&op, &prepared.request).await;
+                if op.is_dry_run() { Err(admission::end_dry_run(result)) } else { result }
+            }
         }
     }
 }

@@ -1,13 +1,14 @@
 //! CreateTags, DeleteTags and DescribeTags.
 
 use crate::errors::{invalid_value, missing};
+use crate::filters::FILTERS_ONLY;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
 use crate::{API, Operations, ec2_operation, images, instances, networks, snapshots, volumes};
 use breakwater_aws::{AwsError, Call};
 use breakwater_compute_contract::instances::Tags;
-use breakwater_resources::Tag;
+use breakwater_resources::{Tag, is_system_tag, system_tags};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -17,10 +18,6 @@ pub const OPERATIONS: Operations = &[entry::<CreateTags>(), entry::<DeleteTags>(
 const RESERVED_TAGS_MAX: usize = 10;
 const TAG_KEYS: &[&str] = &["aws:RequestTag/${TagKey}", "aws:TagKeys"];
 
-fn is_reserved(key: &str) -> bool {
-    key.starts_with("aws:")
-}
-
 /// Whether the caller is a service-linked role. IAM reserves their path, and only their services can assume them.
 fn is_service(call: &Call) -> bool {
     let role = call.principal.session.as_ref().and_then(|session| session.role.as_ref());
@@ -28,13 +25,23 @@ fn is_service(call: &Call) -> bool {
 }
 
 /// Returns a resource's tags with further ones. Only services set reserved tags, and those don't count for the limit.
-pub fn added(call: &Call, tags: BTreeMap<String, String>, new: &[Tag]) -> Result<BTreeMap<String, String>, AwsError> {
-    let (reserved, mut tags): (BTreeMap<_, _>, _) = tags.into_iter().partition(|(key, _)| is_reserved(key));
+pub fn added(
+    call: &Call,
+    mut tags: BTreeMap<String, String>,
+    new: &[Tag],
+) -> Result<BTreeMap<String, String>, AwsError> {
     let is_service = is_service(call);
-    let (new_reserved, new): (Vec<_>, _) = new.iter().cloned().partition(|tag| is_service && is_reserved(&tag.key));
+    let (new_reserved, new): (Vec<_>, _) = new.iter().cloned().partition(|tag| is_service && is_system_tag(&tag.key));
     API.add_tags(&mut tags, &new)?;
-    tags.extend(reserved.into_iter().chain(new_reserved.into_iter().map(|tag| (tag.key, tag.value))));
+    tags.extend(new_reserved.into_iter().map(|tag| (tag.key, tag.value)));
     Ok(tags)
+}
+
+/// Returns the system tags of a new resource. As at AWS, a stack tags neither all kinds, nor what is created with one of
+/// its resources, such as an instance's volumes.
+pub fn of_stack(call: &Call, kind: Kind, creates: &[Kind]) -> BTreeMap<String, String> {
+    let is_untagged = matches!(kind, kinds::KEY_PAIR | kinds::LAUNCH_TEMPLATE | kinds::SECURITY_GROUP_RULE);
+    if is_untagged || creates.first() != Some(&kind) { BTreeMap::new() } else { system_tags(call) }
 }
 
 fn kind_of(id: &str) -> Result<Kind, AwsError> {
@@ -148,12 +155,12 @@ impl Ec2Operation for DeleteTags {
     }
 
     async fn handle(op: &Invocation<'_>, request: &ChangeRequest) -> Result<Value, AwsError> {
-        if !is_service(op.call) && request.tags.iter().any(|tag| is_reserved(&tag.key)) {
+        if !is_service(op.call) && request.tags.iter().any(|tag| is_system_tag(&tag.key)) {
             return Err(invalid_value("Tag keys starting with 'aws:' are reserved for internal use".to_owned()));
         }
         let is_deleted = |key: &String, value: &String| {
             let matches = |tag: &RequestTag| tag.key == *key && tag.value.as_ref().is_none_or(|only| only == value);
-            (request.tags.is_empty() && !is_reserved(key)) || request.tags.iter().any(matches)
+            (request.tags.is_empty() && !is_system_tag(key)) || request.tags.iter().any(matches)
         };
         op.transact(|store| {
             for id in &request.resources {
@@ -171,28 +178,29 @@ impl Ec2Operation for DeleteTags {
 #[derive(Deserialize)]
 pub struct DescribeRequest {}
 
+fn describe(id: &str, key: &str, value: &str) -> (String, Value) {
+    let description = json!({
+        "ResourceId": id,
+        "ResourceType": Kind::of_id(id).map(|kind| kind.word),
+        "Key": key,
+        "Value": value,
+        FILTERS_ONLY: {"Tags": [{"Key": key, "Value": value}]},
+    });
+    (format!("{id}/{key}"), description)
+}
+
 pub struct DescribeTags;
 
 impl Ec2Operation for DescribeTags {
     ec2_operation!(DescribeTags, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, _: &DescribeRequest) -> Result<Value, AwsError> {
-        let mut all = Vec::new();
-        for Tags { id, tags, .. } in op.read().await?.all()? {
-            let kind = Kind::of_id(&id).map(|kind| kind.word);
-            for (key, value) in tags {
-                // `Tags` is only there for the filter `tag:KEY`.
-                let tag = json!({"ResourceId": id, "ResourceType": kind, "Key": key, "Value": value,
-                                 "Tags": [{"Key": key, "Value": value}]});
-                all.push((format!("{id}/{key}"), tag));
-            }
-        }
-        let paths =
-            &[("key", "Key"), ("value", "Value"), ("resource-id", "ResourceId"), ("resource-type", "ResourceType")];
-        let mut response = op.page("Tags", all, paths)?;
-        for tag in response["Tags"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-            tag.remove("Tags");
-        }
-        Ok(response)
+        let after = op.cursor()?.after.unwrap_or_default();
+        let records = op.read().await?.starting_at::<Tags>(after.split_once('/').map_or("", |(id, _)| id));
+        let mut sorted = records.flat_map(|record| match record {
+            Ok(record) => record.tags.iter().map(|(key, value)| Ok(describe(&record.id, key, value))).collect(),
+            Err(error) => vec![Err(error)],
+        });
+        op.page_from("Tags", &mut sorted)
     }
 }

@@ -50,6 +50,7 @@ impl Reader {
             operation,
             input,
             receipt: None,
+            system_tags: None,
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Applications, their versions and templates, and environments.
 
+mod items;
+
 use breakwater_aws::AwsError;
-use breakwater_descriptions::json::{items, keep_if, text_at};
+use breakwater_descriptions::json::{items, text_at};
 use breakwater_descriptions::stack::{
     Calls, Change, Deletion, Drift, DynWork, Effect, Id, Lifecycle, Naming, Pending, Progress, Properties, Reaction,
     Rules, STABILIZE_TIMEOUT, StackType, Step, Stop, Update, ignore_if, ignore_removal, list, modify, only,
@@ -87,6 +89,7 @@ const APPLICATION: ResourceType = ResourceType {
     }),
     tagging: tagging(|_, application| json!({"ResourceArn": application["ApplicationArn"]})),
     stack: Some(&APPLICATION_STACK),
+    config: Some(&items::APPLICATION_ITEM),
     ..BASE
 };
 
@@ -124,7 +127,7 @@ fn has_status(version: &Value, status: &str) -> bool {
 
 const VERSION: ResourceType = ResourceType {
     name: "AWS::ElasticBeanstalk::ApplicationVersion",
-    arn: Some(ArnForm::new("applicationversion")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("applicationversion") }),
     find: Some(Find {
         is_ready: |version| has_status(version, "Processed") || has_status(version, "Unprocessed"),
         is_failed: |version| has_status(version, "Failed"),
@@ -132,16 +135,15 @@ const VERSION: ResourceType = ResourceType {
     }),
     listing: Some(Listing {
         id: "/VersionLabel",
+        name: "/VersionLabel",
         arn: "/ApplicationVersionArn",
         created: "/DateCreated",
         columns: &[("Application", "/ApplicationName"), ("Status", "/Status")],
-        ..Listing::new(
-            "Application versions",
-            query("elasticbeanstalk", "DescribeApplicationVersions", "/ApplicationVersions/*"),
-        )
+        ..Listing::new("Application versions", items::VERSIONS)
     }),
     tagging: tagging(|_, version| json!({"ResourceArn": version["ApplicationVersionArn"]})),
     stack: Some(&VERSION_STACK),
+    config: Some(&items::VERSION_ITEM),
     ..BASE
 };
 
@@ -327,6 +329,7 @@ const ENVIRONMENT: ResourceType = ResourceType {
     }),
     listing: Some(Listing {
         id: "/EnvironmentName",
+        name: "/EnvironmentName",
         arn: "/EnvironmentArn",
         created: "/DateCreated",
         columns: &[
@@ -335,15 +338,11 @@ const ENVIRONMENT: ResourceType = ResourceType {
             ("Health", "/Health"),
             ("Version", "/VersionLabel"),
         ],
-        ..Listing::new(
-            "Environments",
-            query("elasticbeanstalk", "DescribeEnvironments", "/Environments/*")
-                .with(|_| json!({"IncludeDeleted": false}))
-                .map(|environment| keep_if(environment["Status"] != "Terminated", environment)),
-        )
+        ..Listing::new("Environments", items::ENVIRONMENTS)
     }),
     tagging: tagging(|_, environment| json!({"ResourceArn": environment["EnvironmentArn"]})),
     stack: Some(&ENVIRONMENT_STACK),
+    config: Some(&items::ENVIRONMENT_ITEM),
     ..BASE
 };
 

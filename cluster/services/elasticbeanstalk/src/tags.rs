@@ -114,7 +114,7 @@ pub struct TagChange {
 
 impl TagChange {
     pub fn apply(&self, tags: &mut Tags) -> Result<(), AwsError> {
-        tags.retain(|key, _| !self.tags_to_remove.contains(key));
+        API.remove_tags(tags, &self.tags_to_remove)?;
         API.add_tags(tags, &self.tags_to_add)
     }
 

@@ -95,13 +95,13 @@ impl CreateRequest {
     }
 
     /// Returns the existing load balancer if the request repeats the one that created it.
-    fn create(&self, ctx: &Context, store: &mut Store<'_>) -> Result<Balancer, AwsError> {
+    fn create(&self, ctx: &Context, call: &Call, store: &mut Store<'_>) -> Result<Balancer, AwsError> {
         let all = store.all::<Balancer>()?;
         let count = all.len();
         let existing = all.into_iter().find(|balancer| balancer.name == self.name);
         let (vpc_id, subnets) = self.subnets.resolve(store, existing.as_ref().map_or(&[], |one| &one.subnets))?;
         let security_group_ids = networking::resolve_security_groups(store, &vpc_id, &self.security_groups)?;
-        let (is_internal, tags) = (self.is_internal(), tags::parse(&self.tags)?);
+        let (is_internal, tags) = (self.is_internal(), tags::parse(call, &self.tags)?);
         if let Some(existing) = existing {
             let settings = (existing.is_internal, &existing.subnets, &existing.security_group_ids);
             if settings == (is_internal, &subnets, &security_group_ids) && tags::includes(&existing.tags, &tags) {
@@ -165,7 +165,7 @@ impl ResourceOperation for CreateLoadBalancer {
         }
         let response = ctx
             .transact(call, &|store| {
-                let balancer = request.create(ctx, store)?;
+                let balancer = request.create(ctx, call, store)?;
                 Ok(json!({"LoadBalancers": [describe(store, &balancer)]}))
             })
             .await?;

@@ -138,12 +138,17 @@ struct CreateRequest {
 
 impl CreateRequest {
     /// Returns the existing listener if the request repeats the one that created it.
-    fn create(&self, store: &mut Store<'_>, certificate: Option<&Certificate>) -> Result<Listener, AwsError> {
+    fn create(
+        &self,
+        call: &Call,
+        store: &mut Store<'_>,
+        certificate: Option<&Certificate>,
+    ) -> Result<Listener, AwsError> {
         let balancer: Balancer = records::get(store, &self.load_balancer_arn)?;
         given(&self.protocol.protocol).ok_or_else(|| invalid("A listener protocol must be specified"))?;
         let https = self.protocol.apply(store, None, certificate)?;
         let port = self.port.ok_or_else(|| invalid("A listener port must be specified"))?;
-        let (action, tags) = (actions::parse(store, &balancer, &self.default_actions)?, tags::parse(&self.tags)?);
+        let (action, tags) = (actions::parse(store, &balancer, &self.default_actions)?, tags::parse(call, &self.tags)?);
         let others: Vec<Listener> = records::below(store, &balancer.id)?;
         let count = others.len();
         if let Some(existing) = others.into_iter().find(|other| other.port == port) {
@@ -183,7 +188,7 @@ impl ResourceOperation for CreateListener {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         let certificate = request.protocol.find_certificate(ctx, call).await?;
         ctx.transact(call, &|store| {
-            let listener = request.create(store, certificate.as_ref())?;
+            let listener = request.create(call, store, certificate.as_ref())?;
             Ok(json!({"Listeners": [describe(store, &listener)?]}))
         })
         .await

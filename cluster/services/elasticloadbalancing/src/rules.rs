@@ -85,7 +85,7 @@ impl ResourceOperation for CreateRule {
                 priority: Some(request.priority),
                 conditions: conditions::parse(&request.conditions)?,
                 action: actions::parse(store, &balancer, &request.actions)?,
-                tags: tags::parse(&request.tags)?,
+                tags: tags::parse(call, &request.tags)?,
             };
             store.put(&rule)?;
             check_priorities(store, &listener.id)?;

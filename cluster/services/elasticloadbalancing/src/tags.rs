@@ -20,11 +20,11 @@ pub const OPERATIONS: Operations =
 const RESOURCES_MAX: usize = 20;
 
 /// Validates the tags of a request.
-pub fn parse(tags: &[Tag]) -> Result<Tags, AwsError> {
+pub fn parse(call: &Call, tags: &[Tag]) -> Result<Tags, AwsError> {
     if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
         return Err(AwsError::client("DuplicateTagKeys", "A tag key was specified more than once"));
     }
-    API.new_tags(tags)
+    API.new_tags_of(call, tags)
 }
 
 /// Whether a resource has the tags that a repeated creation would give it.
@@ -77,7 +77,7 @@ impl ResourceOperation for AddTags {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AddRequest) -> Result<Value, AwsError> {
-        parse(&request.tags)?;
+        parse(call, &request.tags)?;
         let add = |tags: &mut Tags| API.add_tags(tags, &request.tags);
         ctx.transact(call, &|store| edit_all(store, &request.resource_arns, &add).map(|_| json!({}))).await
     }
@@ -102,10 +102,7 @@ impl ResourceOperation for RemoveTags {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        let remove = |tags: &mut Tags| {
-            tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(())
-        };
+        let remove = |tags: &mut Tags| API.remove_tags(tags, &request.tag_keys);
         ctx.transact(call, &|store| edit_all(store, &request.resource_arns, &remove).map(|_| json!({}))).await
     }
 }

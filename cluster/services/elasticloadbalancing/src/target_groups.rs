@@ -63,7 +63,7 @@ struct CreateRequest {
 }
 
 impl CreateRequest {
-    fn parse(&self, store: &Store<'_>) -> Result<TargetGroup, AwsError> {
+    fn parse(&self, call: &Call, store: &Store<'_>) -> Result<TargetGroup, AwsError> {
         records::check_name("Target group", &self.name)?;
         let target_type = match given(&self.target_type) {
             None | Some("instance") => TargetType::Instance,
@@ -90,13 +90,13 @@ impl CreateRequest {
             registrations: Vec::new(),
             balancer_id: None,
             attributes: Attributes::default(),
-            tags: tags::parse(&self.tags)?,
+            tags: tags::parse(call, &self.tags)?,
         })
     }
 
     /// Returns the existing group if the request repeats the one that created it.
-    fn create(&self, store: &mut Store<'_>) -> Result<TargetGroup, AwsError> {
-        let (group, all) = (self.parse(store)?, store.all::<TargetGroup>()?);
+    fn create(&self, call: &Call, store: &mut Store<'_>) -> Result<TargetGroup, AwsError> {
+        let (group, all) = (self.parse(call, store)?, store.all::<TargetGroup>()?);
         if let Some(existing) = all.iter().find(|other| other.name == group.name) {
             let settings = |one: &TargetGroup| (one.vpc_id.clone(), one.port, one.target_type, one.check.clone());
             if settings(existing) == settings(&group) && tags::includes(&existing.tags, &group.tags) {
@@ -129,7 +129,7 @@ impl ResourceOperation for CreateTargetGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         ctx.transact(call, &|store| {
-            let group = request.create(store)?;
+            let group = request.create(call, store)?;
             Ok(json!({"TargetGroups": [describe(store, &group)]}))
         })
         .await

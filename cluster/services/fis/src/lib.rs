@@ -17,7 +17,6 @@ mod parameters;
 mod resource_types;
 mod safety_lever;
 mod store;
-mod tags;
 mod targets;
 mod tasks;
 mod templates;
@@ -32,8 +31,8 @@ use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_faults_contract::hosts::FaultController;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{
-    Api, Client, Paging, Platform, ResourceKind, RoleRequest, ServiceContext, Tagging, count_operations,
-    join_operations,
+    AddTags, Api, Client, ListTags, Paging, Platform, RemoveTags, ResourceKind, RoleRequest, ServiceContext, Tagging,
+    count_operations, join_operations, resource_entry,
 };
 use breakwater_types::{AccountId, Scope, formats};
 use futures::future::BoxFuture;
@@ -166,8 +165,14 @@ const SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
+const TAG_OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<ListTags<Context>>(),
+];
+
 const PARTS: &[&[OperationEntry<Context>]] =
-    &[catalog::OPERATIONS, experiments::OPERATIONS, safety_lever::OPERATIONS, tags::OPERATIONS, templates::OPERATIONS];
+    &[catalog::OPERATIONS, experiments::OPERATIONS, safety_lever::OPERATIONS, TAG_OPERATIONS, templates::OPERATIONS];
 
 const OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(PARTS) }>(PARTS);
 
@@ -175,7 +180,7 @@ pub fn start(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
     let accounts = platform.mirror(store::ACCOUNTS.as_bytes());
     let ctx = Arc::new(Context { platform: platform.clone(), parts, accounts });
     platform.tasks.spawn(tasks::RunExperiments(ctx.clone()));
-    platform.tasks.spawn(tasks::ExpireExperiments(ctx.clone()));
+    platform.tasks.spawn(tasks::ExpireExperiments::new(platform.clock.clone()));
     platform.mount(&SERVICE, &ctx);
     ctx
 }

@@ -204,7 +204,7 @@ impl ResourceOperation for CreateExperimentTemplate {
             skips_empty_targets: request.experiment_options.skips_empty_targets().unwrap_or(false),
         };
         validate(ctx, &call.scope, &definition)?;
-        let tags = API.new_tags(&request.tags)?;
+        let tags = API.new_tags_of(call, &request.tags)?;
         let template = Template {
             id: store::id_for_token("EXT", &call.scope.account, &request.client_token),
             request_digest: store::request_digest(&json!([request.description, definition.describe(), tags])),

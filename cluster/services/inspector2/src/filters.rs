@@ -155,7 +155,7 @@ impl ResourceOperation for CreateFilter {
             reason: request.reason,
             created_unix_ms: call.received_unix_ms,
             updated_unix_ms: call.received_unix_ms,
-            tags: API.new_tags(&request.tags)?,
+            tags: API.new_tags_of(call, &request.tags)?,
         };
         ctx.commit(call, || plan_put(ctx, call, &filter)).await
     }

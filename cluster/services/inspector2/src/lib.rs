@@ -17,7 +17,6 @@ mod resource_types;
 mod scanner;
 mod scans;
 mod store;
-mod tags;
 mod vulnerabilities;
 
 pub use criteria::fuzz_criteria;
@@ -28,7 +27,8 @@ use breakwater_compute_contract::View;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_node::Pages;
 use breakwater_resources::{
-    Api, Paging, Platform, ResourceKind, ServiceContext, Tagging, count_operations, join_operations,
+    AddTags, Api, ListTags, Paging, Platform, RemoveTags, ResourceKind, ServiceContext, Tagging, count_operations,
+    join_operations, resource_entry,
 };
 use breakwater_types::formats;
 use std::sync::Arc;
@@ -88,6 +88,11 @@ impl ServiceContext for Context {
     const API: &'static Api = &API;
     const TAGGED_KINDS: &'static [ResourceKind] = &[filters::FILTER];
 
+    /// A filter's ARN begins with its owner, not with its kind.
+    fn kind_of(_arn: &str) -> Result<ResourceKind, AwsError> {
+        Ok(filters::FILTER)
+    }
+
     fn meta(&self) -> &MetaClient {
         &self.platform.meta
     }
@@ -108,13 +113,19 @@ const SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
+const TAG_OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<ListTags<Context>>(),
+];
+
 const PARTS: &[&[OperationEntry<Context>]] = &[
     accounts::OPERATIONS,
     coverage::OPERATIONS,
     exports::OPERATIONS,
     filters::OPERATIONS,
     findings::OPERATIONS,
-    tags::OPERATIONS,
+    TAG_OPERATIONS,
     vulnerabilities::OPERATIONS,
 ];
 

@@ -108,7 +108,7 @@ impl ResourceOperation for CreateDBSubnetGroup {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         let name = validation::group_name("DBSubnetGroupName", &request.name)?;
         check_in_vpc(ctx, call, &request.subnet_ids).await?;
-        let tags = API.new_tags(&request.tags)?;
+        let tags = API.new_tags_of(call, &request.tags)?;
         let group = SubnetGroupRecord { name, description: request.description, subnets: request.subnet_ids, tags };
         ctx.create(call, &group, json!({"DBSubnetGroup": group.describe(ctx, &call.scope)})).await
     }

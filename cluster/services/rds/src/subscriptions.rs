@@ -208,7 +208,7 @@ impl ResourceOperation for CreateEventSubscription {
             sources: request.source_ids.iter().map(|name| canonical_name(name)).collect(),
             categories: request.event_categories.into_iter().collect(),
             is_enabled: request.enabled.unwrap_or(true),
-            tags: API.new_tags(&request.tags)?,
+            tags: API.new_tags_of(call, &request.tags)?,
         };
         subscription.check()?;
         ctx.check_topic(call, &subscription.topic).await?;

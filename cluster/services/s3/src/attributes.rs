@@ -6,7 +6,7 @@ use crate::lifecycle::add_expiration;
 use crate::prelude::*;
 use crate::record::{Attributes, Checksum};
 use crate::requests::{Timestamp, decoded};
-use breakwater_resources::{Tag, Tags};
+use breakwater_resources::{Tag, Tags, is_system_tag};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -73,6 +73,14 @@ pub struct TaggingRequest {
 impl TaggingRequest {
     pub fn tags(&self, count_max: usize) -> Result<Tags, AwsError> {
         tag_set(&self.tagging.tag_set, count_max)
+    }
+
+    /// Returns a bucket's new user tags. A client that has read its tags sends its system tags back unchanged.
+    pub fn bucket_tags(&self, call: &Call, current: &Tags) -> Result<Tags, AwsError> {
+        // CloudFormation doesn't, so such a tag comes from its template.
+        let may_resend = call.provenance.system_tags.is_none();
+        let is_resent = |tag: &Tag| may_resend && is_system_tag(&tag.key) && current.get(&tag.key) == Some(&tag.value);
+        tag_set(&Vec::from_iter(self.tagging.tag_set.iter().filter(|tag| !is_resent(tag)).cloned()), BUCKET_TAGS_MAX)
     }
 }
 

@@ -1,13 +1,13 @@
 //! Operations that read and change a bucket's configuration.
 
-use crate::attributes::{BUCKET_TAGS_MAX, TaggingRequest, describe_tags};
+use crate::attributes::{TaggingRequest, describe_tags};
 use crate::encryption::{CONFIGURATION as ENCRYPTION, Rule};
 use crate::errors::not_implemented;
 use crate::lifecycle::{self, LIFECYCLE, SIZE};
 use crate::policies;
 use crate::prelude::*;
 use breakwater_aws::content::{Body, ContentResponse};
-use breakwater_resources::resource_policies;
+use breakwater_resources::{is_system_tag, resource_policies};
 use serde::Serialize;
 
 pub const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
@@ -29,7 +29,7 @@ pub fn stored_setting(bucket: &Bucket, member: &'static str) -> Result<Option<Va
 }
 
 pub async fn store_setting(
-    ctx: &Context,
+    ctx: &Arc<Context>,
     call: &Call,
     bucket: &Bucket,
     member: &'static str,
@@ -44,7 +44,7 @@ pub async fn store_setting(
 }
 
 pub async fn remove_setting(
-    ctx: &Context,
+    ctx: &Arc<Context>,
     call: &Call,
     bucket: &Bucket,
     member: &'static str,
@@ -64,7 +64,7 @@ fn respond_no_content(call: &Call) {
 
 /// The arguments of an operation on a setting.
 pub struct Setting<'a, R> {
-    pub ctx: &'a Context,
+    pub ctx: &'a Arc<Context>,
     pub call: &'a Call,
     pub bucket: &'a Bucket,
     pub request: &'a R,
@@ -227,11 +227,12 @@ setting!(GetBucketTagging, Access::Read, "GetBucketTagging", |it| match it.bucke
 });
 
 setting!(PutBucketTagging, Access::Tagging, "PutBucketTagging", request = TaggingRequest, |it| {
-    let tags = it.request.tags(BUCKET_TAGS_MAX)?;
+    let tags = it.request.bucket_tags(it.call, &it.bucket.tags)?;
     it.ctx
         .change_bucket(it.call, it.bucket, &|changed| {
             check_tags_are_unlocked(changed)?;
-            changed.tags = tags.clone();
+            changed.tags.retain(|key, _| is_system_tag(key));
+            changed.tags.extend(tags.clone());
             Ok(())
         })
         .await
@@ -242,7 +243,7 @@ setting!(DeleteBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
     it.ctx
         .change_bucket(it.call, it.bucket, &|changed| {
             check_tags_are_unlocked(changed)?;
-            changed.tags.clear();
+            changed.tags.retain(|key, _| is_system_tag(key));
             Ok(())
         })
         .await

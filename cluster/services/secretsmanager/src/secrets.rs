@@ -129,7 +129,7 @@ impl Operation for CreateSecret {
         let mut record = SecretRecord {
             description: request.description,
             kms_key: request.kms_key_id.filter(|key| !key.is_empty()),
-            tags: API.new_tags(request.tags.as_deref().unwrap_or_default())?,
+            tags: API.new_tags_of(call, request.tags.as_deref().unwrap_or_default())?,
             kind: storable_type(ctx, request.r#type),
             ..SecretRecord::new(request.name, ctx.clock.unix_ms())
         };

@@ -50,7 +50,7 @@ impl OnSecret for UntagResource {
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: UntagRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
         ctx.change(call, &secret, |record| {
-            record.tags.retain(|key, _| !request.tag_keys.contains(key));
+            API.remove_tags(&mut record.tags, &request.tag_keys)?;
             Ok((json!({}), vec![]))
         })
         .await

@@ -1,5 +1,6 @@
 //! CreateTopic, DeleteTopic, GetTopicAttributes, SetTopicAttributes, ListTopics.
 
+use crate::admission::admit;
 use crate::attributes::{Attributes, are_set, describe_topic, normalize, set_topic, without_reason_prefix};
 use crate::context::API;
 use crate::fifo::{SUFFIX, is_fifo};
@@ -7,7 +8,7 @@ use crate::prelude::*;
 use crate::record::deduplication;
 use breakwater_meta::prefix_end;
 use breakwater_resources::resource_policies::{self, PrincipalIds};
-use breakwater_resources::{ListQuery, RequestTags, Tag, list};
+use breakwater_resources::{ListQuery, RequestTags, Tag, list, user_tags};
 
 const NAME_CHARS_MAX: usize = 256;
 
@@ -60,7 +61,7 @@ impl ResourceOperation for CreateTopic {
         let mut topic = Topic {
             name: request.name,
             attributes: BTreeMap::new(),
-            tags: API.new_tags(&request.tags)?,
+            tags: API.new_tags_of(call, &request.tags)?,
             created_unix_ms: ctx.clock.unix_ms(),
             principal_ids: PrincipalIds::new(),
         };
@@ -76,6 +77,7 @@ impl ResourceOperation for CreateTopic {
             let response = json!({"TopicArn": Namespace(&call.scope).topic_arn(&topic.name)});
             let stored = ctx.store().find::<Topic>(call, key.clone()).await?;
             let Some(stored) = stored else {
+                admit(call, &call.scope, None, &topic).await?;
                 return Ok(Change {
                     compares: vec![Compare::Absent(key.clone())],
                     ops: vec![put(key, &topic)?],
@@ -86,7 +88,7 @@ impl ResourceOperation for CreateTopic {
             if !are_set(&topic.attributes, &describe_topic(&call.scope, existing, &[])) {
                 return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
             }
-            if !topic.tags.is_empty() && topic.tags != existing.tags {
+            if !request.tags.is_empty() && user_tags(&topic.tags) != user_tags(&existing.tags) {
                 return Err(invalid("Tags Reason: Topic already exists with different tags"));
             }
             Ok(Change { compares: vec![stored.unchanged()], ops: vec![], response })
@@ -175,13 +177,15 @@ impl ResourceOperation for SetTopicAttributes {
             return Err(invalid("AttributeName"));
         }
         ctx.commit(call, || async {
-            let (_, mut stored) = ctx.topic(call, &request.topic_arn).await?;
+            let (owner, mut stored) = ctx.topic(call, &request.topic_arn).await?;
+            let before = stored.record.clone();
             let (name, value) = (&request.attribute_name, &request.attribute_value);
             set_topic(&mut stored.record, name, value).map_err(without_reason_prefix)?;
             ctx.check_encryption_format(&stored.record)?;
             if name == "Policy" {
                 stored.record.principal_ids = resolve_principals(ctx, call, value).await?;
             }
+            admit(call, &owner, Some(&before), &stored.record).await?;
             Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
         })
         .await

@@ -116,10 +116,7 @@ impl ResourceOperation for RemoveTagsFromResource {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        let remove = |tags: &mut Tags| {
-            tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(())
-        };
+        let remove = |tags: &mut Tags| API.remove_tags(tags, &request.tag_keys);
         (ResourceType::named(&request.resource_type)?.edit)(ctx, call, &request.resource_id, &remove).await
     }
 }

@@ -8,7 +8,7 @@ use crate::prelude::*;
 use crate::resource_import::identifiers::locate;
 use breakwater_descriptions::ResourceType;
 use breakwater_descriptions::stack::is_transient;
-use breakwater_resources::{Attempted, crash_guard};
+use breakwater_resources::{Attempted, Tags, crash_guard};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -33,6 +33,11 @@ fn is_read(operation: &str) -> bool {
 }
 
 impl Worker {
+    /// See [`Client::with_system_tags`].
+    pub fn set_system_tags(&mut self, tags: Option<Tags>) {
+        self.client = self.client.clone().with_system_tags(tags);
+    }
+
     /// Sends a request as it is, and retries it after transient errors.
     pub async fn deliver(
         &self,

@@ -3,6 +3,7 @@
 use super::wanted::Wanted;
 use crate::prelude::*;
 use breakwater_aws::audit::new_id;
+use breakwater_resources::system_tags;
 
 /// Of an account in a region.
 const TRAILS_MAX: usize = 5;
@@ -54,6 +55,7 @@ impl Operation for CreateTrail {
         request.trail.apply(&mut trail, call.received_unix_ms)?;
         // There is none without a bucket.
         check::bucket(&trail.bucket)?;
+        trail.tags = system_tags(call);
         check::add_tags(&mut trail.tags, request.tags_list.as_deref().unwrap_or_default())?;
         ctx.commit(call, || async {
             let key = trails::key(account, name);

@@ -136,7 +136,7 @@ async fn put_alarm(ctx: &Arc<Context>, call: &Call, definition: &Definition) -> 
                         "The quota for alarms for this customer has already been reached.",
                     ));
                 }
-                alarm.tags = API.new_tags(definition.request_tags())?;
+                alarm.tags = API.new_tags_of(call, definition.request_tags())?;
                 (breakwater_meta::Compare::Absent(key.clone()), "created")
             }
         };

@@ -81,9 +81,11 @@ impl Deployable {
     async fn new(ctx: &Context, call: &Call, rule: TemplateRule) -> Result<Deployable, AwsError> {
         let TemplateRule { name, mut definition, controls, remediation, .. } = rule;
         let identifier = definition["Source"]["SourceIdentifier"].as_str().unwrap_or_default();
+        let is_unavailable = managed_rules::is_known_elsewhere(identifier)
+            || managed_rules::awaits_upgrade(&definition, ctx.formats.active());
         let kind = if is_process_check(&definition) {
             RuleKind::ProcessCheck
-        } else if definition["Source"]["Owner"] == "AWS" && managed_rules::is_known_elsewhere(identifier) {
+        } else if definition["Source"]["Owner"] == "AWS" && is_unavailable {
             RuleKind::Unavailable
         } else {
             rules::validate(call, &definition).await?;
@@ -208,7 +210,7 @@ async fn deploy(
     let (mut compares, mut ops) = (vec![unchanged(key.clone(), stored.as_ref())], Vec::new());
     let mut pack = match stored {
         Some(stored) => stored.record,
-        None => Pack { name: name.clone(), tags: API.new_tags(&request.tags)?, ..Pack::default() },
+        None => Pack { name: name.clone(), tags: API.new_tags_of(call, &request.tags)?, ..Pack::default() },
     };
     let outcome = match desired {
         Ok(rules) => replace_rules(ctx, call, &pack.rules, rules).await?.map(|change| (rules, change)),

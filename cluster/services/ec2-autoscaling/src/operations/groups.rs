@@ -7,6 +7,7 @@ use crate::planner::policies::is_cooling_down;
 use crate::prelude::*;
 use breakwater_aws::audit::new_id;
 use breakwater_meta::Compare;
+use breakwater_resources::system_tags;
 
 pub const GROUPS_MAX: usize = 500;
 
@@ -82,6 +83,8 @@ impl ResourceOperation for CreateAutoScalingGroup {
         let source = resolved.source.clone().ok_or_else(no_single_source)?;
         let mut group = Group::new((*call.scope).clone(), name.clone(), new_id(), source, now);
         request.apply(&mut group, &resolved, "a user request created an AutoScalingGroup", now)?;
+        group.tags = system_tags(call);
+        group.propagated_tags = group.tags.keys().cloned().collect();
         request.tags.add_to(&mut group)?;
         let arns = request.target_groups()?;
         target_groups::check(ctx, &group, &arns).await?;

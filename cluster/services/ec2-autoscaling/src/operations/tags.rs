@@ -50,7 +50,7 @@ impl GroupTag {
     }
 
     fn remove_from(&self, group: &mut Group) -> Result<(), AwsError> {
-        group.tags.remove(&self.key);
+        API.remove_tags(&mut group.tags, std::slice::from_ref(&self.key))?;
         group.propagated_tags.remove(&self.key);
         Ok(())
     }

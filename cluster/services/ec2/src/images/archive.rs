@@ -61,6 +61,7 @@ impl Archive {
             operation: "GetObject",
             input: json!({"Bucket": self.bucket, "Key": self.key, "Range": range, "IfMatch": self.etag}),
             receipt: None,
+            system_tags: None,
         };
         ctx.platform.gateway.get_object(request, ARCHIVE_READ_BYTES as usize).await.map_err(unreadable)
     }

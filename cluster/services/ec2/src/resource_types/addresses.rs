@@ -19,7 +19,7 @@ fn disassociate(address: &Value) -> Option<Step> {
 
 pub const ADDRESS: ResourceType = ResourceType {
     name: "AWS::EC2::EIP",
-    arn: Some(ArnForm::new("elastic-ip")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("elastic-ip") }),
     find: Some(Find::new("DescribeAddresses", "/Addresses/0", |id| json!({"PublicIps": [id]}))),
     listing: Some(Listing {
         id: "/PublicIp",

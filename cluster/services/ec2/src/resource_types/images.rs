@@ -6,7 +6,7 @@ use serde_json::json;
 
 pub const IMAGE: ResourceType = ResourceType {
     name: "AWS::EC2::Image",
-    arn: Some(ArnForm { trail_name: Some("AWS::EC2::Ami"), ..ArnForm::new("image") }),
+    arn: Some(ArnForm { trail_name: Some("AWS::EC2::Ami"), has_account: false, ..ArnForm::new("image") }),
     find: Some(Find::new("DescribeImages", "/Images/0", |id| json!({"ImageIds": [id]}))),
     listing: Some(Listing {
         id: "/ImageId",

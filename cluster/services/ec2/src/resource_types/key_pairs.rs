@@ -15,7 +15,7 @@ const PARAMETER_STORE: ResourceType = ResourceType::of_service("ssm", "ssm");
 
 pub const KEY_PAIR: ResourceType = ResourceType {
     name: "AWS::EC2::KeyPair",
-    arn: Some(ArnForm::new("key-pair")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("key-pair") }),
     find: Some(Find::new("DescribeKeyPairs", "/KeyPairs/0", |id| json!({"KeyNames": [id]}))),
     listing: Some(Listing {
         id: "/KeyName",

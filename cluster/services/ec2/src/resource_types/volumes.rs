@@ -118,7 +118,7 @@ const ATTACHMENT_STACK: StackType = StackType {
 
 pub const SNAPSHOT: ResourceType = ResourceType {
     name: "AWS::EC2::Snapshot",
-    arn: Some(ArnForm::new("snapshot")),
+    arn: Some(ArnForm { has_account: false, ..ArnForm::new("snapshot") }),
     find: Some(Find::new("DescribeSnapshots", "/Snapshots/0", |id| json!({"SnapshotIds": [id]}))),
     listing: Some(Listing {
         id: "/SnapshotId",

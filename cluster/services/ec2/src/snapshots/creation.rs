@@ -13,7 +13,7 @@ use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::snapshots::{NO_VOLUME, Snapshot, SnapshotState};
 use breakwater_compute_contract::volumes::{Encryption, Volume};
-use breakwater_resources::Tag;
+use breakwater_resources::{Tag, user_tags};
 use breakwater_types::NodeName;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -191,8 +191,7 @@ pub struct CreateManyRequest {
 /// The request's own tags take precedence.
 fn copy_tags(store: &mut Store<'_>, volume_id: &str, snapshot_id: &str) -> Result<(), AwsError> {
     let own: Vec<Tag> = store.tags(snapshot_id)?.into_iter().map(|(key, value)| Tag { key, value }).collect();
-    let mut tags = store.tags(volume_id)?;
-    tags.retain(|key, _| !key.starts_with("aws:"));
+    let mut tags = user_tags(&store.tags(volume_id)?);
     API.add_tags(&mut tags, &own)?;
     store.set_tags(snapshot_id, tags)
 }

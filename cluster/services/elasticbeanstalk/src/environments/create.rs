@@ -90,7 +90,7 @@ impl Request {
             name: name.to_owned(),
             application: self.application_name.clone(),
             description: self.description.clone(),
-            tags: API.new_tags(&self.tags)?,
+            tags: API.new_tags_of(call, &self.tags)?,
             created_unix_ms: ctx.now_ms(),
             updated_unix_ms: 0,
             last_event_unix_ms: 0,

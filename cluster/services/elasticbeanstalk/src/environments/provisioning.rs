@@ -10,6 +10,7 @@ use crate::events::Severity;
 use crate::storage::bucket_name;
 use breakwater_aws::AwsError;
 use breakwater_beanstalk_configuration::namespaces::{DATABASE, VPC};
+use breakwater_resources::user_tags;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
@@ -114,7 +115,7 @@ impl Step<'_> {
     /// Returns the members that CreateStack and UpdateStack share.
     fn stack_input(&self, release: &Release, template: &StackTemplate) -> Result<Value, AwsError> {
         let (environment, options) = (&self.environment, release.options()?);
-        let mut tags = environment.tags.clone();
+        let mut tags = user_tags(&environment.tags);
         let own = [("Name", &environment.name), ("elasticbeanstalk:environment-name", &environment.name)];
         for (key, value) in own.into_iter().chain([("elasticbeanstalk:environment-id", &environment.id)]) {
             if tags.len() < API.tagging.tags_max {

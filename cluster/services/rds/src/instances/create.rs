@@ -9,6 +9,7 @@ use crate::hosts::offered_version;
 use crate::passwords::verifier;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
+use breakwater_aws::Deferred;
 use breakwater_build::boxed;
 use breakwater_resources::zones;
 use breakwater_sql_contract::{DATABASES_MAX, Master, key, number_key};
@@ -53,7 +54,7 @@ impl NewInstance {
         version: Option<&str>,
         master: Master,
     ) -> Result<DatabaseRecord, AwsError> {
-        instance.tags = API.new_tags(&self.tags)?;
+        instance.tags = API.new_tags_of(call, &self.tags)?;
         let endpoint_port = self.options.port.map(|port| ctx.check_port(port)).transpose()?;
         ctx.check_absent::<InstanceRecord>(call, &instance.name).await?;
         let (region, zone) = (&call.scope.region, self.availability_zone.as_deref());
@@ -104,11 +105,13 @@ impl Context {
         (mut instance, mut database): (InstanceRecord, DatabaseRecord),
         encryption: Option<NewEncryption>,
         extra_ops: &[Op],
+        deferred: &[Deferred],
     ) -> Result<Value, AwsError> {
+        instance.kms_key = encryption.as_ref().map(|encryption| encryption.key.arn.clone());
+        self.admit_instance(call, None, (&instance, &database), deferred).await?;
         let Some(encryption) = encryption else {
             return self.store_instance(call, &instance, &database, extra_ops).await;
         };
-        instance.kms_key = Some(encryption.key.arn.clone());
         let (error, may_exist) = match self.encrypt(call, &encryption, &mut database).await {
             Err(error) => (error, false),
             Ok(()) => match self.store_instance(call, &instance, &database, extra_ops).await {
@@ -270,6 +273,6 @@ impl ResourceOperation for CreateDBInstance {
             Some(password) => database.master.verifier = verifier(password),
             None => ops.extend(ctx.create_master_secret(call, &instance, &mut database).await?),
         }
-        ctx.create_instance(call, (instance, database), encryption, &ops).await
+        ctx.create_instance(call, (instance, database), encryption, &ops, &[]).await
     }
 }

@@ -6,12 +6,13 @@ pub mod copy;
 pub mod peer_copy;
 pub mod sharing;
 
+use crate::admission::{AFTER_SNAPSHOT, admit_snapshot};
 use crate::arns;
 use crate::hosts::major_version;
 use crate::listing::POLL_INTERVAL;
 use crate::prelude::*;
 use breakwater_build::boxed;
-use breakwater_resources::name_with_time;
+use breakwater_resources::{name_with_time, user_tags};
 use breakwater_sql_contract::{AUTOMATED, BACKUPS, BackupRecord, BackupState, Master, Restore, backup_key};
 
 /// It includes the configuration that the instance had. New fields go at the end.
@@ -93,7 +94,7 @@ pub fn new_snapshot(
         master: database.master.clone(),
         database: database.database.clone(),
         parameter_group: instance.parameter_group.clone(),
-        tags: if instance.copies_tags { instance.tags.clone() } else { Tags::new() },
+        tags: if instance.copies_tags { user_tags(&instance.tags) } else { Tags::new() },
         source: None,
         kms_key: instance.kms_key.clone(),
         shared_with: BTreeSet::new(),
@@ -163,7 +164,7 @@ impl SnapshotRecord {
         }
     }
 
-    fn describe(&self, scope: &Scope, backup: Option<&BackupRecord>) -> Value {
+    pub fn describe(&self, scope: &Scope, backup: Option<&BackupRecord>) -> Value {
         let completed = backup.and_then(BackupRecord::completed);
         let mut description = json!({
             "DBSnapshotIdentifier": self.name,
@@ -280,6 +281,7 @@ impl ResourceOperation for CreateDBSnapshot {
             }
             let (mut snapshot, mut backup) = ctx.plan_snapshot(call, &name, &instance.record, &database.record).await?;
             snapshot.tags.extend(tags.clone());
+            admit_snapshot(call, None, &snapshot, AFTER_SNAPSHOT).await?;
             // The instance may have been replaced by one of the same name.
             let is_same = |restore: &Restore| restore.log.as_ref().is_some_and(|log| log.database == backup.database);
             backup.as_of = as_of.clone().filter(is_same);

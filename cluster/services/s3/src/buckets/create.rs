@@ -2,13 +2,14 @@
 
 use super::DEFAULT_REGION;
 use crate::acl::{AclHeaders, BucketAclHeaders, OWNERSHIP, Ownership, conflicts_with_ownership};
+use crate::admission::admit;
 use crate::attributes::{BUCKET_TAGS_MAX, tag_set};
 use crate::conditions::{REQUEST_KEYS, set_keys, set_request_keys};
 use crate::errors::invalid_value;
 use crate::prelude::*;
 use crate::record::{bucket_key, random_id};
 use crate::settings::{PUBLIC_ACCESS, block_all_public_access};
-use breakwater_resources::{Names, Tag, request_tags};
+use breakwater_resources::{Names, Tag, request_tags, system_tags};
 use serde::de::IgnoredAny;
 
 const KEYS: &[&str] = &["s3:locationconstraint", "s3:x-amz-bucket-namespace", "s3:x-amz-object-ownership"];
@@ -97,7 +98,7 @@ impl CreateRequest {
             account: call.scope.account.clone(),
             created_unix_ms: ctx.clock.unix_ms(),
             versioning: Versioning::Never,
-            tags: tag_set(&self.configuration.tags, BUCKET_TAGS_MAX)?,
+            tags: system_tags(call).into_iter().chain(tag_set(&self.configuration.tags, BUCKET_TAGS_MAX)?).collect(),
             policy: None,
             settings: settings.map(|(member, value)| (member.to_owned(), value)).into(),
             principal_ids: BTreeMap::new(),
@@ -196,6 +197,7 @@ impl Operation for CreateBucket {
                 };
                 return Err(AwsError::new(code, 409, message).with_extra("BucketName", json!(name)));
             }
+            admit(ctx, call, None, &bucket).await?;
             let ops = vec![put(bucket_key(&name), &bucket)?, put(bucket.open_key(), &())?];
             Ok(Change { compares: vec![Compare::Absent(bucket_key(&name))], ops, response: response.clone() })
         };

@@ -8,7 +8,7 @@ use crate::on_bucket::{Input, OnBucket};
 use crate::prelude::on_bucket;
 use crate::record::Bucket;
 use breakwater_aws::{Access, AwsError, Call, ConditionKeys, Plane};
-use breakwater_resources::{Tag, request_tags};
+use breakwater_resources::{Tag, is_system_tag, request_tags, user_tags};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl OnBucket for TagResource {
         let added = tag_set(&input.request.tags, BUCKET_TAGS_MAX)?;
         let add = |changed: &mut Bucket| {
             changed.tags.extend(added.clone());
-            check_tags(&changed.tags, BUCKET_TAGS_MAX)
+            check_tags(&user_tags(&changed.tags), BUCKET_TAGS_MAX)
         };
         ctx.change_bucket(call, &bucket, &add).await
     }
@@ -123,6 +123,9 @@ impl OnBucket for UntagResource {
         input: Input<UntagRequest>,
     ) -> Result<Value, AwsError> {
         let remove = |changed: &mut Bucket| {
+            if input.request.tag_keys.iter().any(|key| is_system_tag(key)) {
+                return Err(AwsError::client("InvalidTag", "System tags cannot be removed by requester"));
+            }
             changed.tags.retain(|key, _| !input.request.tag_keys.contains(key));
             Ok(())
         };

@@ -123,7 +123,7 @@ impl ResourceOperation for CreateAssociation {
             runs_as: RunsAs::authorize(ctx, call, settings.association_dispatch_assume_role.as_deref())?,
             latest: Version { number: 1, created_unix_ms: now, document_name: name, settings },
             created_unix_ms: now,
-            tags: API.new_tags(&tags)?,
+            tags: API.new_tags_of(call, &tags)?,
         };
         let state = State::new(scope, &id, Trigger::new(kind, &association.latest));
         ctx.commit(call, || async {

@@ -57,7 +57,7 @@ impl ResourceOperation for CreateDocument {
             Labels { name: request.version_name, display_name: request.display_name, target_type: request.target_type };
         let version = new.record(1, ctx.clock.unix_ms(), labels);
         let mut record = DocumentRecord::new(Some(scope.account.clone()), name, document_type, &version);
-        record.tags = API.new_tags(&request.tags)?;
+        record.tags = API.new_tags_of(call, &request.tags)?;
         ctx.commit(call, || async {
             let existing = ctx.all::<DocumentRecord>(call).await?;
             if existing.iter().any(|other| other.name == *name) {

@@ -245,7 +245,7 @@ impl Operation for PutParameter {
             data_type: request.data_type.unwrap_or_else(|| "text".to_owned()),
         };
         let expires_unix_s = request.policies.as_deref().map(expiration).transpose()?.flatten();
-        let tags = API.new_tags(request.tags.as_deref().unwrap_or_default())?;
+        let tags = API.new_tags_of(call, request.tags.as_deref().unwrap_or_default())?;
         let overwrites = request.overwrite == Some(true);
         ctx.commit(call, || async {
             let now = ctx.clock.unix_s();

@@ -223,7 +223,7 @@ impl ResourceOperation for CreatePatchBaseline {
         let now = ctx.clock.unix_ms();
         let baseline = Baseline {
             id: format!("pb-0{}", &digest[..16]),
-            tags: API.new_tags(&request.tags)?,
+            tags: API.new_tags_of(call, &request.tags)?,
             definition: request.apply(Definition::default(), &operating_system)?,
             operating_system,
             created_unix_ms: now,

@@ -94,7 +94,7 @@ impl ResourceOperation for CreateMaintenanceWindow {
             scheduled_unix_s: now / 1_000,
             next_unix_s: None,
             request_digest: creation.digest,
-            tags: API.new_tags(&request.tags)?,
+            tags: API.new_tags_of(call, &request.tags)?,
         };
         window.validate()?;
         window.reschedule(now / 1_000)?;

@@ -99,6 +99,7 @@ impl Bucket {
             operation,
             input,
             receipt: None,
+            system_tags: None,
         }
     }
 
