@@ -2,8 +2,10 @@
 
 use crate::json::{pick, unix_ms};
 use crate::{Find, Query, query};
+use breakwater_aws::{AwsError, Proposed};
+use breakwater_types::{Scope, formats};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// How long something must be unused before its item has the time of its last use.
@@ -29,8 +31,10 @@ pub struct ConfigType {
     pub supplementary: &'static [(&'static str, Query)],
     /// The members that change without a call. They aren't recorded.
     pub volatile: &'static [&'static str],
-    /// Whether the type was recorded before format 8. Such types keep their times as numbers.
+    /// Whether the type was recorded before format 8. Such types have their times as numbers before format 9.
     pub is_original: bool,
+    /// The format from which any other type is recorded.
+    pub since_format: u32,
     /// AWS spells the configurations of newer types like CloudFormation's properties, not in camel case.
     pub keeps_spelling: bool,
     /// Further parts of the item. They and the fields below apply from format 8 on. If the role may not read one, the
@@ -40,6 +44,15 @@ pub struct ConfigType {
     pub adjust: fn(&mut Draft),
     /// Members that are recorded a second time, under the name that AWS's schema has for them.
     pub synonyms: &'static [(&'static str, &'static str)],
+    /// Adds what AWS's item has beyond the description, such as the values of features that are off. It is the last
+    /// step, so members have the item's spelling. It applies from format 9 on.
+    pub complete: fn(&mut Draft),
+    /// Returns the resource that a stack would create from CloudFormation's properties, without its tags. With it,
+    /// StartResourceEvaluation takes the type.
+    pub propose: Option<fn(&Scope, &Value) -> Proposed>,
+    /// The error for a call that an enforced rule refuses, if the service checks its changes to the type: see
+    /// [`breakwater_aws::admission`]. It should be a denial, which neither the SDKs nor Terraform retry.
+    pub denial: Option<fn(String) -> AwsError>,
 }
 
 impl ConfigType {
@@ -53,12 +66,19 @@ impl ConfigType {
         supplementary: &[],
         volatile: &[],
         is_original: false,
+        since_format: formats::RECOVERY,
         keeps_spelling: false,
         extras: &[],
         links: &[],
         adjust: |_| {},
         synonyms: &[],
+        propose: None,
+        denial: None,
+        complete: |_| {},
     };
+
+    /// The defaults of a type that earlier builds don't record.
+    pub const NEW: ConfigType = ConfigType { since_format: formats::INTEGRITY, ..ConfigType::DEFAULT };
 }
 
 #[derive(Clone, Copy)]
@@ -123,13 +143,50 @@ pub struct Relationship {
     pub resource_name: String,
 }
 
-/// An item that is being read. Its members still have the spelling of the APIs.
+/// An item that is being read. Until [`ConfigType::complete`], its members have the spelling of the APIs.
 #[derive(Default)]
 pub struct Draft {
     pub configuration: Value,
     pub supplementary: BTreeMap<&'static str, Value>,
     pub relationships: Vec<Relationship>,
     pub now_unix_ms: i64,
+}
+
+impl Draft {
+    /// Applies a change to each object at a path. A path that starts with `/`, or is empty, leads into the
+    /// configuration. Any other starts with the name of a supplementary entry.
+    pub fn edit(&mut self, path: &str, change: &dyn Fn(&mut Map<String, Value>)) {
+        let mut steps = path.split('/');
+        let mut values = Vec::from_iter(match steps.next() {
+            Some("") | None => Some(&mut self.configuration),
+            Some(entry) => self.supplementary.get_mut(entry),
+        });
+        for step in steps {
+            values = match step {
+                "*" => values.into_iter().filter_map(Value::as_array_mut).flatten().collect(),
+                _ => values.into_iter().filter_map(|value| value.get_mut(step)).collect(),
+            };
+        }
+        values.into_iter().filter_map(Value::as_object_mut).for_each(change);
+    }
+
+    /// Gives each object at a path the members that it lacks.
+    pub fn fill(&mut self, path: &str, defaults: &Value) {
+        self.edit(path, &|members| {
+            for (name, default) in defaults.as_object().into_iter().flatten() {
+                members.entry(name).or_insert_with(|| default.clone());
+            }
+        });
+    }
+
+    /// Copies members of each object at a path to their second names.
+    pub fn copy(&mut self, path: &str, names: &[(&str, &str)]) {
+        self.edit(path, &|members| {
+            for (name, second) in names {
+                members.extend(members.get(*name).cloned().map(|value| ((*second).to_owned(), value)));
+            }
+        });
+    }
 }
 
 /// Returns the first of these times that is set, unless it is recent. Recording every use would fill the history of a
@@ -147,6 +204,17 @@ pub const ALARMS: Query = query("monitoring", "DescribeAlarms", "/MetricAlarms/*
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn defaults_and_copies_reach_every_object_at_their_path() {
+        let mut draft = Draft { configuration: json!({"a": [{"b": 1}, {}, 7]}), ..Draft::default() };
+        draft.supplementary.insert("Entry", json!({"c": 2}));
+        draft.fill("/a/*", &json!({"b": 0}));
+        draft.fill("/missing", &json!({"b": 0}));
+        draft.copy("Entry", &[("c", "C"), ("missing", "Missing")]);
+        assert_eq!(draft.configuration, json!({"a": [{"b": 1}, {"b": 0}, 7]}));
+        assert_eq!(draft.supplementary["Entry"], json!({"c": 2, "C": 2}));
+    }
 
     #[test]
     fn the_last_use_is_recorded_only_once_it_is_two_days_old() {

@@ -9,7 +9,7 @@ use crate::recorded_types::RecordedType;
 use breakwater_descriptions::Resource;
 use breakwater_descriptions::config::{ConfigType, Draft, Link, Relationship, Target};
 use breakwater_descriptions::json::{camel_case, select, text_at, texts, unix_ms};
-use breakwater_descriptions::tags::described_tags;
+use breakwater_descriptions::tags::{described_tags, tag_list};
 use breakwater_resources::{Client, Tags};
 use breakwater_types::{Formats, Scope, formats};
 use reader::{OptionalReader, Role};
@@ -40,20 +40,16 @@ pub struct Discovered {
 pub struct Scanner<'a> {
     pub client: &'a Client,
     pub scope: &'a Scope,
-    /// The active format. Relationships, and the types that came with them, are read from format 8 on.
+    /// The active format. Items have only what every node of the region would record.
     pub formats: &'a Formats,
     pub now_unix_ms: i64,
 }
 
 impl Scanner<'_> {
-    fn is_upgraded(&self) -> bool {
-        self.formats.active() >= formats::RECOVERY
-    }
-
     /// Reads all resources of a type.
     pub async fn scan(&self, kind: &RecordedType) -> Result<Discovered, AwsError> {
         let mut discovered = Discovered::default();
-        if !kind.item.is_original && !self.is_upgraded() {
+        if self.formats.active() < kind.since_format() {
             return Ok(discovered);
         }
         let role = Role(self.client);
@@ -114,11 +110,11 @@ impl Scanner<'_> {
                 Err(_) => optional.denied.extend(tagging.query(service).map(|query| query.operation)),
             }
         }
-        let is_upgraded = self.is_upgraded();
-        if is_upgraded {
+        let format = self.formats.active();
+        if format >= formats::RECOVERY {
             read_optional(kind.item, ids.item, &mut draft, optional).await?;
         }
-        Ok(Some(into_item(kind, (ids.item, arn), draft, tags, is_upgraded)))
+        Ok(Some(into_item(kind, (ids.item, arn), draft, tags, format)))
     }
 }
 
@@ -133,28 +129,53 @@ struct Ids<'i> {
 fn into_item(
     kind: &RecordedType,
     (id, arn): (&str, String),
-    draft: Draft,
+    mut draft: Draft,
     tags: Option<Tags>,
-    is_upgraded: bool,
+    format: u32,
 ) -> Item {
-    let Draft { configuration, supplementary, relationships, now_unix_ms } = draft;
+    let described = &draft.configuration;
     let [name, created, zone] = kind.listing.map_or([""; 3], |listing| [listing.name, listing.created, listing.zone]);
-    let zone = if zone.is_empty() { Some("Regional".to_owned()) } else { text_at(&configuration, zone) };
-    let stored = |value| stored_form(kind.item, value, is_upgraded);
+    let zone = if zone.is_empty() { Some("Regional".to_owned()) } else { text_at(described, zone) };
+    let name = text_at(described, name).unwrap_or_else(|| id.to_owned());
+    let created_unix_ms = described.pointer(created).and_then(unix_ms);
+    let tags = tags.or_else(|| described_tags(described)).unwrap_or_default();
+    for value in draft.supplementary.values_mut().chain([&mut draft.configuration]) {
+        convert(kind.item, value, format);
+    }
+    if format >= formats::INTEGRITY {
+        add_tags(kind.item, &mut draft, &tags);
+        (kind.item.complete)(&mut draft);
+    }
     Item {
         kind: kind.name.to_owned(),
         id: id.to_owned(),
-        name: text_at(&configuration, name).unwrap_or_else(|| id.to_owned()),
+        name,
         arn,
         zone: zone.unwrap_or_default(),
         status: Status::Changed,
-        captured_unix_ms: now_unix_ms,
-        created_unix_ms: configuration.pointer(created).and_then(unix_ms),
-        tags: tags.or_else(|| described_tags(&configuration)).unwrap_or_default(),
-        supplementary: supplementary.into_iter().map(|(name, entry)| (name.to_owned(), stored(entry))).collect(),
-        configuration: stored(configuration),
-        relationships,
+        captured_unix_ms: draft.now_unix_ms,
+        created_unix_ms,
+        tags,
+        supplementary: draft
+            .supplementary
+            .iter()
+            .map(|(name, entry)| ((*name).to_owned(), entry.to_string()))
+            .collect(),
+        configuration: draft.configuration.to_string(),
+        relationships: draft.relationships,
         causes: Vec::new(),
+    }
+}
+
+/// Repeats the tags where AWS does. Programs that select only the two configurations of an item find them there.
+fn add_tags(kind: &ConfigType, draft: &mut Draft, tags: &Tags) {
+    let list = || if kind.keeps_spelling { tag_list(tags) } else { camel_case(tag_list(tags)) };
+    let Value::Object(members) = &mut draft.configuration else { return };
+    match members.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("tags")) {
+        Some((_, own)) if own.is_null() => *own = list(),
+        None if !tags.is_empty() && kind.keeps_spelling => drop(members.insert("Tags".to_owned(), list())),
+        None if !tags.is_empty() => drop(draft.supplementary.insert("Tags", list())),
+        _ => {}
     }
 }
 
@@ -195,16 +216,17 @@ async fn read_optional(
 }
 
 /// Converts a configuration or a supplementary entry from the form of an API to that of an item.
-fn stored_form(kind: &ConfigType, mut value: Value, is_upgraded: bool) -> String {
-    json::remove_members(&mut value, kind.volatile);
-    if !kind.is_original {
-        json::format_times(&mut value);
+fn convert(kind: &ConfigType, value: &mut Value, format: u32) {
+    json::remove_members(value, kind.volatile);
+    if format >= formats::INTEGRITY {
+        json::format_times(value, json::is_time);
+    } else if !kind.is_original {
+        json::format_times(value, |name| name.ends_with("Time") || name.ends_with("Date"));
     }
     if !kind.keeps_spelling {
-        value = camel_case(value);
+        *value = camel_case(value.take());
     }
-    if is_upgraded {
-        json::add_synonyms(&mut value, kind.synonyms);
+    if format >= formats::RECOVERY {
+        json::add_synonyms(value, kind.synonyms);
     }
-    value.to_string()
 }

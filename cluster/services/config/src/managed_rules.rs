@@ -2,6 +2,7 @@
 
 mod account;
 mod backups;
+mod balancers;
 mod caches;
 mod dynamodb;
 mod iam;
@@ -11,6 +12,7 @@ mod management;
 mod networks;
 mod rds;
 mod s3;
+mod scaling;
 mod statements;
 mod subject;
 #[cfg(test)]
@@ -86,6 +88,17 @@ const fn rule(name: &'static str, kinds: &'static [&'static str], test: Test, an
     ManagedRule { name, kinds, parameters: &[], is_periodic: false, needs: &[], condition: ALWAYS, requirements }
 }
 
+/// One of the rules that require tags on a single type.
+const fn tagged(name: &'static str, kinds: &'static [&'static str]) -> ManagedRule {
+    const PARAMETERS: &[Parameter] = &[text("requiredKeyTags")];
+    let has_required_keys = Test::Function(|subject| {
+        let tags = &subject.item.tags;
+        tags.keys().any(|key| !key.starts_with("aws:"))
+            && subject.list("requiredKeyTags").iter().all(|key| tags.contains_key(key))
+    });
+    rule(name, kinds, has_required_keys, "The resource has no tags, or lacks a required one.").takes(PARAMETERS)
+}
+
 impl ManagedRule {
     const fn and(self, test: Test, annotation: &'static str) -> ManagedRule {
         ManagedRule { requirements: [self.requirements[0], (test, annotation)], ..self }
@@ -109,6 +122,12 @@ impl ManagedRule {
 
     pub fn applies_to(&self, kind: &str) -> bool {
         self.kinds.contains(&kind)
+    }
+
+    /// The format from which every node knows the rule: that of the first of its types to be recorded.
+    pub fn since_format(&self) -> u32 {
+        let kinds = self.kinds.iter().filter_map(|name| crate::recorded_types::find(name));
+        kinds.map(|kind| kind.since_format()).min().unwrap_or_default()
     }
 
     /// Whether AWS triggers the rule on a schedule, so that it accepts a `MaximumExecutionFrequency`.
@@ -158,6 +177,7 @@ fn all() -> impl Iterator<Item = &'static ManagedRule> {
     let services = [
         account::RULES,
         backups::RULES,
+        balancers::RULES,
         caches::RULES,
         dynamodb::RULES,
         iam::RULES,
@@ -167,12 +187,19 @@ fn all() -> impl Iterator<Item = &'static ManagedRule> {
         networks::RULES,
         rds::RULES,
         s3::RULES,
+        scaling::RULES,
     ];
     services.into_iter().flatten()
 }
 
 pub fn find(name: &str) -> Option<&'static ManagedRule> {
     all().find(|rule| rule.name == name)
+}
+
+/// Whether a rule's definition names a managed rule that some nodes of the region may not know yet.
+pub fn awaits_upgrade(definition: &Value, format: u32) -> bool {
+    let managed = definition["Source"]["SourceIdentifier"].as_str().and_then(find);
+    managed.is_some_and(|rule| format < rule.since_format())
 }
 
 /// Whether AWS's conformance packs name a managed rule that can't apply here, because the region lacks its service or

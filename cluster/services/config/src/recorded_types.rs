@@ -45,6 +45,11 @@ impl RecordedType {
         Some(RecordedType { name: described.config_name()?, described, item, listing })
     }
 
+    /// The format from which the type is recorded.
+    pub fn since_format(&self) -> u32 {
+        if self.item.is_original { 0 } else { self.item.since_format }
+    }
+
     /// Reads the configuration, unless that is the element of the list.
     pub fn describe(&self) -> Option<Find> {
         let is_summary = self.listing.is_some_and(|listing| listing.is_summary);

@@ -52,7 +52,10 @@ impl ResourceOperation for PutConfigRule {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Result<Value, AwsError> {
         let definition = &request.config_rule;
         validate(call, definition).await?;
-        if ctx.formats.active() < RECOVERY && !validation::is_original(definition) {
+        let format = ctx.formats.active();
+        if format < RECOVERY && !validation::is_original(definition)
+            || crate::managed_rules::awaits_upgrade(definition, format)
+        {
             return Err(invalid("This rule is available once all nodes of the Region are upgraded."));
         }
         let tags = API.new_tags(&request.tags)?;

@@ -1,5 +1,7 @@
 //! Load balancers, target groups, listeners and rules.
 
+mod items;
+
 use breakwater_aws::AwsError;
 use breakwater_descriptions::json::{items, keep_if, pluck};
 use breakwater_descriptions::stack::{
@@ -159,6 +161,7 @@ const BALANCER: ResourceType = ResourceType {
     }),
     tagging: Some(TAGGING),
     stack: Some(&BALANCER_STACK),
+    config: Some(&items::BALANCER_ITEM),
     ..BASE
 };
 
@@ -230,6 +233,7 @@ const TARGET_GROUP: ResourceType = ResourceType {
     }),
     tagging: Some(TAGGING),
     stack: Some(&TARGET_GROUP_STACK),
+    config: Some(&items::TARGET_GROUP_ITEM),
     ..BASE
 };
 
@@ -300,6 +304,7 @@ const LISTENER: ResourceType = ResourceType {
     }),
     tagging: Some(TAGGING),
     stack: Some(&LISTENER_STACK),
+    config: Some(&items::LISTENER_ITEM),
     ..BASE
 };
 

@@ -1,6 +1,7 @@
 //! Experiments and their templates.
 
-use breakwater_descriptions::json::camel_case;
+use breakwater_descriptions::config::{ConfigType, Draft};
+use breakwater_descriptions::json::{camel_case, pascal_case, pick};
 use breakwater_descriptions::stack::{Calls, Id, Properties, Rules, StackType, entries, only};
 use breakwater_descriptions::tags::tags_of;
 use breakwater_descriptions::{
@@ -58,8 +59,31 @@ const TEMPLATE: ResourceType = ResourceType {
         ..Tagging::new(|_, description| json!({"resourceArn": description["arn"]}))
     }),
     stack: Some(&TEMPLATE_STACK),
+    config: Some(&TEMPLATE_ITEM),
     ..BASE
 };
+
+/// An item has the properties of a stack's resource. The names of targets, actions and tags are the user's.
+fn as_properties(draft: &mut Draft) {
+    let template = &draft.configuration;
+    let member = |(name, value): (&String, &Value)| {
+        let mut letters = name.chars();
+        let name: String = letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect();
+        (name, if value.is_object() { value.clone() } else { pascal_case(value.clone()) })
+    };
+    let convert = |all: &Value| -> Value {
+        let all = all.as_object().into_iter().flatten();
+        all.map(|(name, one)| (name, one.as_object().into_iter().flatten().map(member).collect::<Value>())).collect()
+    };
+    let mut properties =
+        pascal_case(pick(template, &["id", "description", "experimentOptions", "roleArn", "stopConditions"]));
+    properties["Actions"] = convert(&template["actions"]);
+    properties["Targets"] = convert(&template["targets"]);
+    properties["Tags"] = template["tags"].clone();
+    draft.configuration = properties;
+}
+
+const TEMPLATE_ITEM: ConfigType = ConfigType { keeps_spelling: true, complete: as_properties, ..ConfigType::NEW };
 
 const TEMPLATE_STACK: StackType = StackType {
     id: Id::Created("/experimentTemplate/id"),

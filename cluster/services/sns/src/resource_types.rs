@@ -1,10 +1,15 @@
 //! Topics, subscriptions and policies.
 
+use crate::record::Topic;
+use breakwater_aws::Proposed;
 use breakwater_descriptions::config::ConfigType;
+use breakwater_descriptions::proposal;
+use breakwater_descriptions::stack::text;
 use breakwater_descriptions::stack::{
     Calls, Deletion, Drift, Id, Naming, Properties, Rules, StackType, Step, Update, exclude, ignore_if, list, only,
 };
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, ServiceDescription, Tagging, query};
+use breakwater_types::Scope;
 use serde_json::{Value, json};
 
 pub static DESCRIPTION: ServiceDescription = ServiceDescription {
@@ -136,6 +141,19 @@ const TOPIC_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
+/// The topic that a stack would create, for AWS Config's proactive rules.
+fn propose_topic(scope: &Scope, properties: &Value) -> Proposed {
+    let attribute = |name: &&str| Some(((*name).to_owned(), text(&properties[name]).filter(|text| !text.is_empty())?));
+    let topic = Topic {
+        name: proposal::name(&properties["TopicName"]).to_owned(),
+        attributes: TOPIC_ATTRIBUTES.iter().filter_map(attribute).collect(),
+        tags: Default::default(),
+        created_unix_ms: 0,
+        principal_ids: Default::default(),
+    };
+    crate::admission::propose(scope, &topic)
+}
+
 const TOPIC_ITEM: ConfigType = ConfigType {
     volatile: &["SubscriptionsConfirmed", "SubscriptionsPending", "SubscriptionsDeleted"],
     is_original: true,
@@ -145,6 +163,21 @@ const TOPIC_ITEM: ConfigType = ConfigType {
         ("displayName", "DisplayName"),
         ("kmsMasterKeyId", "KmsMasterKeyId"),
     ],
+    complete: |draft| {
+        let is_in_schema =
+            |name: &str| name.contains("Feedback") || ["fifoTopic", "contentBasedDeduplication"].contains(&name);
+        let mut attributes = draft.configuration.as_object().cloned().unwrap_or_default();
+        attributes.retain(|name, _| is_in_schema(name));
+        // All attributes are strings, but the schema has a sample rate as a number.
+        for value in attributes.values_mut() {
+            if let Some(rate) = value.as_str().and_then(|text| text.parse::<u8>().ok()) {
+                *value = rate.into();
+            }
+        }
+        draft.fill("", &breakwater_descriptions::json::pascal_case(attributes.into()));
+    },
+    denial: Some(crate::admission::denial),
+    propose: Some(propose_topic),
     ..ConfigType::DEFAULT
 };
 

@@ -33,12 +33,22 @@ const STACK_ITEM: ConfigType = ConfigType {
     is_original: true,
     extras: &[(Target::Entry("StackResourceSummaries"), Source::Call(STACK_RESOURCES))],
     adjust: link_stack_resources,
+    complete: |draft| {
+        let entries = [("EnableTerminationProtection", "enableTerminationProtection"), ("ParentStackId", "parentId")];
+        let entries = entries.map(|(entry, member)| (entry, draft.configuration[member].clone()));
+        draft.supplementary.extend(entries.into_iter().filter(|(_, value)| !value.is_null()));
+    },
     ..ConfigType::DEFAULT
 };
 
 /// The types whose physical id in a stack is their name, and not their id in AWS Config.
-const NAMED_IN_STACKS: [&str; 6] = [
+const NAMED_IN_STACKS: [&str; 11] = [
+    "AWS::AutoScaling::AutoScalingGroup",
+    "AWS::AutoScaling::LaunchConfiguration",
+    "AWS::AutoScaling::ScheduledAction",
     "AWS::EC2::EIP",
+    "AWS::ElasticBeanstalk::ApplicationVersion",
+    "AWS::ElasticBeanstalk::Environment",
     "AWS::IAM::Group",
     "AWS::IAM::InstanceProfile",
     "AWS::IAM::Role",

@@ -4,6 +4,8 @@ use crate::Path;
 use breakwater_evaluation::{Budget, Exceeded};
 use serde_json::Value;
 use std::cmp::Ordering;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 const BYTES_PER_STEP: usize = 32;
 
@@ -30,12 +32,19 @@ pub fn values<'d>(document: &'d Value, path: &[String], budget: &Budget) -> Resu
     collect(document, path, budget, &mut found).map(|()| found)
 }
 
+/// Whether the rest of a path names a string itself. AWS's schemas have `state.value` for a volume's `state`, because
+/// that of an instance is an object, and one index has the properties of all types.
+pub fn is_value_of(value: &Value, path: &[String]) -> bool {
+    value.is_string() && path == ["value"]
+}
+
 fn collect<'d>(value: &'d Value, path: &[String], budget: &Budget, found: &mut Vec<&'d Value>) -> Result<(), Exceeded> {
     budget.charge(1 + path.first().map_or(0, String::len) / BYTES_PER_STEP)?;
     match (value, path) {
         (Value::Array(all), _) => all.iter().try_for_each(|element| collect(element, path, budget, found))?,
         (Value::Null, _) => {}
         (_, []) => found.push(value),
+        _ if is_value_of(value, path) => found.push(value),
         (_, [name, rest @ ..]) => value.get(name).map_or(Ok(()), |member| collect(member, rest, budget, found))?,
     }
     Ok(())
@@ -50,9 +59,14 @@ pub fn number(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|number: &f64| number.is_finite())
 }
 
-/// A string is converted if the other value is a number or a boolean.
+fn unix_seconds(value: &Value) -> Option<f64> {
+    Some(OffsetDateTime::parse(value.as_str()?, &Rfc3339).ok()?.unix_timestamp() as f64)
+}
+
+/// A string is converted if the other value is a number or a boolean. Older items have their times in seconds.
 fn compare(value: &Value, literal: &Value) -> Option<Ordering> {
     let boolean = |value: &Value| value.as_bool().or_else(|| value.as_str()?.parse().ok());
+    let number = |value: &Value| number(value).or_else(|| unix_seconds(value));
     match (value, literal) {
         (Value::String(value), Value::String(literal)) => Some(value.cmp(literal)),
         (Value::Bool(_), _) | (_, Value::Bool(_)) => Some(boolean(value)?.cmp(&boolean(literal)?)),

@@ -3,7 +3,7 @@
 //! A short query can name a large property many times, and put it into many groups. So every copy is reserved in the
 //! budget before it is made.
 
-use crate::condition::{number, text_steps, values};
+use crate::condition::{is_value_of, number, text_steps, values};
 use crate::{Field, Function, Query, QueryError};
 use breakwater_evaluation::{Budget, Exceeded, VALUE_BYTES};
 use serde_json::{Map, Value, json};
@@ -63,6 +63,8 @@ fn copy(document: &Value, path: &[String], row: &mut Value, budget: &Budget) -> 
     budget.charge(1)?;
     match (document, path) {
         (_, []) => *row = budget.copy(document)?,
+        // A query that also selects the string itself gets that.
+        _ if is_value_of(document, path) && !row.is_string() => *row = json!({"value": budget.copy(document)?}),
         (Value::Array(all), _) => {
             if row.is_null() {
                 budget.reserve(all.len() * VALUE_BYTES)?;

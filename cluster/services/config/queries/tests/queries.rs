@@ -61,6 +61,24 @@ fn aggregates_are_computed_for_each_group() {
 }
 
 #[test]
+fn a_string_is_also_its_own_value() {
+    let documents = [json!({"state": "available", "zones": ["a", "b"]}), json!({"state": {"name": "available"}})];
+    let run = |query| run_on(query, &documents).unwrap();
+    assert_eq!(run("SELECT state.value WHERE state.value = 'available'"), json!([{"state": {"value": "available"}}]));
+    assert_eq!(run("SELECT state, state.value WHERE state = 'available'"), json!([{"state": "available"}]));
+    assert_eq!(run("SELECT zones.value WHERE zones.value = 'b'"), json!([{"zones": [{"value": "a"}, {"value": "b"}]}]));
+    assert_eq!(run("SELECT COUNT(state.value)"), json!([{"COUNT(state.value)": 1}]));
+}
+
+#[test]
+fn a_time_compares_as_a_string_and_in_seconds() {
+    let documents = [json!({"at": "1970-01-02T00:00:00Z"}), json!({"at": 86_400.5}), json!({"at": 7})];
+    for literal in ["3600", "'1970-01-01T01:00:00Z'"] {
+        assert_eq!(run_on(&format!("SELECT COUNT(*) WHERE at > {literal}"), &documents), Ok(json!([{"COUNT(*)": 2}])));
+    }
+}
+
+#[test]
 fn errors_name_their_cause() {
     for (query, message) in [
         ("SELECT id FROM items", "Expected the end of the query, but found FROM."),

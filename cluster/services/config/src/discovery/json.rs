@@ -28,10 +28,16 @@ pub fn add_synonyms(value: &mut Value, synonyms: &[(&str, &str)]) {
     });
 }
 
+/// Whether a member that is a number is a time.
+pub fn is_time(name: &str) -> bool {
+    name.starts_with("Date")
+        || ["Time", "Date", "Timestamp", "CreatedAt", "ValidTo"].iter().any(|end| name.ends_with(end))
+}
+
 /// Converts times from seconds to RFC 3339 format.
-pub fn format_times(value: &mut Value) {
+pub fn format_times(value: &mut Value, is_time: fn(&str) -> bool) {
     each_object(value, &|members| {
-        for (_, value) in members.iter_mut().filter(|(name, _)| name.ends_with("Time") || name.ends_with("Date")) {
+        for (_, value) in members.iter_mut().filter(|(name, _)| is_time(name)) {
             if let Some(seconds) = value.as_f64() {
                 *value = breakwater_types::rfc3339(seconds as i64).into();
             }

@@ -8,6 +8,7 @@ const TOPIC: &[&str] = &["AWS::SNS::Topic"];
 const TRAIL: &[&str] = &["AWS::CloudTrail::Trail"];
 /// The recorded types that `REQUIRED_TAGS` applies to.
 const TAGGED: &[&str] = &[
+    "AWS::AutoScaling::AutoScalingGroup",
     "AWS::CloudFormation::Stack",
     "AWS::DynamoDB::Table",
     "AWS::EC2::Instance",
@@ -19,6 +20,7 @@ const TAGGED: &[&str] = &[
     "AWS::EC2::Subnet",
     "AWS::EC2::VPC",
     "AWS::EC2::Volume",
+    "AWS::ElasticLoadBalancingV2::LoadBalancer",
     "AWS::RDS::DBInstance",
     "AWS::RDS::DBSnapshot",
     "AWS::RDS::DBSubnetGroup",

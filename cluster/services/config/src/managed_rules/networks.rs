@@ -93,12 +93,6 @@ fn has_no_default_route_to_internet(subject: &Subject<'_>) -> bool {
     subject.list("routeTableIds").contains(&subject.item.id) || !subject.values("/routes/*").iter().any(is_public)
 }
 
-fn has_required_keys(subject: &Subject<'_>) -> bool {
-    let tags = &subject.item.tags;
-    tags.keys().any(|key| !key.starts_with("aws:"))
-        && subject.list("requiredKeyTags").iter().all(|key| tags.contains_key(key))
-}
-
 const fn group_in_use(name: &'static str) -> ManagedRule {
     let is_used = Function(|s| s.is_related_to("AWS::EC2::NetworkInterface"));
     rule(name, GROUP, is_used, "No network interface has the security group.")
@@ -107,13 +101,7 @@ const fn group_in_use(name: &'static str) -> ManagedRule {
 }
 
 pub(super) static RULES: &[ManagedRule] = &[
-    rule(
-        "EC2_DHCP_OPTIONS_TAGGED",
-        &["AWS::EC2::DHCPOptions"],
-        Function(has_required_keys),
-        "The DHCP options have no tags, or lack a required one.",
-    )
-    .takes(&[text("requiredKeyTags")]),
+    super::tagged("EC2_DHCP_OPTIONS_TAGGED", &["AWS::EC2::DHCPOptions"]),
     rule(
         "EC2_ENIS_SOURCE_DESTINATION_CHECK_ENABLED",
         &["AWS::EC2::NetworkInterface"],

@@ -116,6 +116,10 @@ impl<'i> Subject<'i> {
         self.number(name).is_none_or(|days| self.now_unix_ms.saturating_sub(time_unix_ms) as f64 <= days * DAY_MS)
     }
 
+    pub(super) fn has_enough_zones(&self) -> bool {
+        self.values("/availabilityZones/*").len() as f64 >= self.number("minAvailabilityZones").unwrap_or(2.0)
+    }
+
     pub(super) fn is_related_to(&self, kind: &str) -> bool {
         self.item.relationships.iter().any(|relationship| relationship.kind == kind)
     }

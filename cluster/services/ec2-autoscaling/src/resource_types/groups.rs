@@ -1,5 +1,6 @@
 //! Auto Scaling groups.
 
+use super::items::{GROUP_ITEM, GROUPS};
 use super::{BASE, GROUP_NAME, on_error, put_hook};
 use breakwater_descriptions::json::items;
 use breakwater_descriptions::stack::{
@@ -7,7 +8,7 @@ use breakwater_descriptions::stack::{
     modify, only, renamed, without_empty,
 };
 use breakwater_descriptions::tags::group_tags;
-use breakwater_descriptions::{ArnForm, Find, Form, Listing, ResourceType, Tagging, query};
+use breakwater_descriptions::{ArnForm, Find, Form, Listing, ResourceType, Tagging};
 use serde_json::{Value, json};
 
 /// An empty list stands for the service's choice.
@@ -151,6 +152,7 @@ pub const GROUP: ResourceType = ResourceType {
     )),
     listing: Some(Listing {
         id: "/AutoScalingGroupName",
+        name: "/AutoScalingGroupName",
         arn: "/AutoScalingGroupARN",
         created: "/CreatedTime",
         columns: &[
@@ -159,10 +161,11 @@ pub const GROUP: ResourceType = ResourceType {
             ("Maximum", "/MaxSize"),
             ("Zones", "/AvailabilityZones/*"),
         ],
-        ..Listing::new("Auto Scaling groups", query("autoscaling", "DescribeAutoScalingGroups", "/AutoScalingGroups/*"))
+        ..Listing::new("Auto Scaling groups", GROUPS)
     }),
     tagging: Some(Tagging { form: Form::Group, ..Tagging::with("CreateOrUpdateTags", "DeleteTags", |_, _| json!({})) }),
     stack: Some(&GROUP_STACK),
+    config: Some(&GROUP_ITEM),
     ..BASE
 };
 

@@ -1,6 +1,7 @@
 //! Launch configurations, and the policies, scheduled actions and hooks of groups.
 
 mod groups;
+mod items;
 
 use breakwater_aws::AwsError;
 use breakwater_descriptions::stack::{
@@ -42,15 +43,14 @@ const CONFIGURATION: ResourceType = ResourceType {
     )),
     listing: Some(Listing {
         id: "/LaunchConfigurationName",
+        name: "/LaunchConfigurationName",
         arn: "/LaunchConfigurationARN",
         created: "/CreatedTime",
         columns: &[("Image", "/ImageId"), ("Instance type", "/InstanceType")],
-        ..Listing::new(
-            "Launch configurations",
-            query("autoscaling", "DescribeLaunchConfigurations", "/LaunchConfigurations/*"),
-        )
+        ..Listing::new("Launch configurations", items::CONFIGURATIONS)
     }),
     stack: Some(&CONFIGURATION_STACK),
+    config: Some(&items::CONFIGURATION_ITEM),
     lacks: &[(Facet::Tags, NOT_AT_AWS)],
     ..BASE
 };
@@ -108,6 +108,7 @@ const POLICY: ResourceType = ResourceType {
         ..Listing::new("Scaling policies", query("autoscaling", "DescribePolicies", "/ScalingPolicies/*"))
     }),
     stack: Some(&POLICY_STACK),
+    config: Some(&items::POLICY_ITEM),
     ..BASE
 };
 
@@ -145,6 +146,7 @@ const SCHEDULED_ACTION: ResourceType = ResourceType {
     name: "AWS::AutoScaling::ScheduledAction",
     listing: Some(Listing {
         id: "/ScheduledActionName",
+        name: "/ScheduledActionName",
         arn: "/ScheduledActionARN",
         columns: &[("Group", "/AutoScalingGroupName"), ("Recurrence", "/Recurrence"), ("Desired", "/DesiredCapacity")],
         ..Listing::new(
@@ -153,6 +155,7 @@ const SCHEDULED_ACTION: ResourceType = ResourceType {
         )
     }),
     stack: Some(&SCHEDULED_ACTION_STACK),
+    config: Some(&items::SCHEDULED_ACTION_ITEM),
     ..BASE
 };
 

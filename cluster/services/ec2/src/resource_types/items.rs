@@ -106,6 +106,8 @@ pub const GROUP_ITEM: ConfigType = ConfigType {
         ),
     ],
     adjust: split_ranges,
+    denial: Some(crate::admission::denial),
+    propose: Some(crate::proposals::group),
     ..ConfigType::DEFAULT
 };
 
@@ -114,8 +116,12 @@ pub const ACL_ITEM: ConfigType = ConfigType {
     ..ConfigType::DEFAULT
 };
 
-pub const ACL_ASSOCIATION_ITEM: ConfigType =
-    ConfigType { arn_prefix: Some("subnet-network-acl-association/"), keeps_spelling: true, ..ConfigType::DEFAULT };
+pub const ACL_ASSOCIATION_ITEM: ConfigType = ConfigType {
+    arn_prefix: Some("subnet-network-acl-association/"),
+    keeps_spelling: true,
+    complete: |draft| draft.copy("", &[("Id", "AssociationId")]),
+    ..ConfigType::DEFAULT
+};
 
 pub const ADDRESS_ITEM: ConfigType = ConfigType {
     id: Some("/AllocationId"),
@@ -124,6 +130,7 @@ pub const ADDRESS_ITEM: ConfigType = ConfigType {
         link("Is attached to Instance", INSTANCE_TYPE, "/InstanceId"),
         link("Is attached to NetworkInterface", INTERFACE_TYPE, "/NetworkInterfaceId"),
     ],
+    propose: Some(crate::proposals::address),
     ..ConfigType::DEFAULT
 };
 
@@ -156,6 +163,11 @@ pub const INSTANCE_ITEM: ConfigType = ConfigType {
             "/InstanceId",
         ),
     ],
+    complete: |draft| {
+        draft.fill("", &json!({"elasticGpuAssociations": [], "elasticInferenceAcceleratorAssociations": []}))
+    },
+    denial: Some(crate::admission::denial),
+    propose: Some(crate::proposals::instance),
     ..ConfigType::DEFAULT
 };
 
@@ -167,6 +179,7 @@ pub const INTERFACE_ITEM: ConfigType = ConfigType {
         link("Is attached to ElasticIp", ADDRESS_TYPE, "/Association/AllocationId"),
         link("Is attached to Instance", INSTANCE_TYPE, "/Attachment/InstanceId"),
     ],
+    complete: |draft| draft.fill("", &json!({"ipv4Prefixes": [], "ipv6Prefixes": []})),
     ..ConfigType::DEFAULT
 };
 
@@ -190,6 +203,8 @@ pub const VOLUME_ITEM: ConfigType = ConfigType {
     affected_by: &["monitoring"],
     extras: &[(Target::Entry("Alarms"), Source::Join(ALARMS, "/Dimensions/*/Value", "/VolumeId"))],
     links: &[link("Is attached to Instance", INSTANCE_TYPE, "/Attachments/*/InstanceId")],
+    denial: Some(crate::admission::denial),
+    propose: Some(crate::proposals::volume),
     ..ConfigType::DEFAULT
 };
 
@@ -208,6 +223,7 @@ pub const VPC_ITEM: ConfigType = ConfigType {
             "/InternetGatewayId",
         ),
     ],
+    complete: |draft| draft.fill("", &json!({"ipv6CidrBlockAssociationSet": []})),
     ..ConfigType::DEFAULT
 };
 
@@ -224,6 +240,8 @@ pub const SUBNET_ITEM: ConfigType = ConfigType {
             "/RouteTableId",
         ),
     ],
+    denial: Some(crate::admission::denial),
+    propose: Some(crate::proposals::subnet),
     ..ConfigType::DEFAULT
 };
 

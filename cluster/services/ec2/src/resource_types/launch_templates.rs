@@ -1,11 +1,12 @@
 //! Launch templates. Each update creates a version.
 
 use super::{BASE, on_error, tagged};
+use breakwater_descriptions::config::{ConfigType, Source, Target};
 use breakwater_descriptions::stack::{
     Calls, Change, Drift, DynWork, Id, Interpreted, Lifecycle, Naming, Pending, Properties, Read, Rules, StackType,
     Step, Update, entries, has, has_unknown, list, only, renamed, without_empty,
 };
-use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, Tagging, query};
+use breakwater_descriptions::{ArnForm, Find, Listing, Query, ResourceType, Tagging, query};
 use serde_json::{Value, json};
 
 const DATA: &str = "LaunchTemplateData";
@@ -68,7 +69,26 @@ pub const TEMPLATE: ResourceType = ResourceType {
         ..Tagging::with("CreateTags", "DeleteTags", |id, _| json!({"Resources": [id]}))
     }),
     stack: Some(&TEMPLATE_STACK),
+    config: Some(&TEMPLATE_ITEM),
     ..BASE
+};
+
+const DEFAULT_DATA: Query =
+    query("ec2", "DescribeLaunchTemplateVersions", "/LaunchTemplateVersions/0/LaunchTemplateData")
+        .with(|template| json!({"LaunchTemplateId": template.id, "Versions": ["$Default"]}));
+
+const TEMPLATE_ITEM: ConfigType = ConfigType {
+    keeps_spelling: true,
+    extras: &[(Target::Member(DATA), Source::Call(DEFAULT_DATA))],
+    complete: |draft| {
+        for name in ["DefaultVersionNumber", "LatestVersionNumber"] {
+            draft.configuration[name] = draft.configuration[name].to_string().into();
+        }
+        draft.copy("", &[("LaunchTemplateId", "Id")]);
+        // It may have secrets, and AWS's item lacks it.
+        draft.edit("/LaunchTemplateData", &|data| drop(data.remove("UserData")));
+    },
+    ..ConfigType::NEW
 };
 
 const TEMPLATE_STACK: StackType = StackType {

@@ -304,12 +304,20 @@ pub const INSTANCE_STACK: StackType = StackType {
 const INSTANCE_ITEM: ConfigType = ConfigType {
     id: Some("/DbiResourceId"),
     volatile: &["LatestRestorableTime"],
+    complete: |draft| {
+        let off = json!({"associatedRoles": [], "dBInstanceAutomatedBackupsReplications": [], "domainMemberships": [],
+            "enabledCloudwatchLogsExports": [], "processorFeatures": [], "readReplicaDBClusterIdentifiers": [],
+            "statusInfos": []});
+        draft.fill("", &off);
+    },
     is_original: true,
     extras: &[(Target::Entry("DBParameters"), Source::Call(CHECKED_PARAMETERS))],
     links: &[
         link("Is associated with DBSubnetGroup", "AWS::RDS::DBSubnetGroup", "/DBSubnetGroup/DBSubnetGroupName"),
         link("Is associated with SecurityGroup", "AWS::EC2::SecurityGroup", "/VpcSecurityGroups/*/VpcSecurityGroupId"),
     ],
+    denial: Some(breakwater_aws::AwsError::access_denied),
+    propose: Some(super::proposal::instance),
     ..ConfigType::DEFAULT
 };
 

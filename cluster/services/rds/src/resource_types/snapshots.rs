@@ -45,8 +45,10 @@ const SNAPSHOT_STACK: StackType = StackType {
 
 const SNAPSHOT_ITEM: ConfigType = ConfigType {
     id: Some("/DBSnapshotIdentifier"),
+    complete: |draft| draft.fill("", &json!({"processorFeatures": []})),
     extras: &[(Target::Entry("DBSnapshotAttributes"), Source::Call(SNAPSHOT_ATTRIBUTES))],
     links: &[link("Is associated with Vpc", "AWS::EC2::VPC", "/VpcId")],
+    denial: Some(breakwater_aws::AwsError::access_denied),
     ..ConfigType::DEFAULT
 };
 

@@ -126,6 +126,14 @@ const SECRET_ITEM: ConfigType = ConfigType {
         ("rotationRules", "RotationRules"),
         ("automaticallyAfterDays", "AutomaticallyAfterDays"),
     ],
+    complete: |draft| {
+        draft.copy("", &[("rotationLambdaARN", "RotationLambdaARN")]);
+        let schedule = [("duration", "RotationDuration"), ("scheduleExpression", "RotationScheduleExpression")];
+        draft.copy("/RotationRules", &schedule);
+        let is_deleted = !draft.configuration["deletedDate"].is_null();
+        draft.fill("", &json!({"Deleted": is_deleted, "RotationEnabled": false}));
+    },
+    propose: Some(crate::proposals::secret),
     ..ConfigType::DEFAULT
 };
 

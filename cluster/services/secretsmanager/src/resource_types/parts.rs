@@ -50,8 +50,7 @@ const POLICY_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
-const POLICY_ITEM: ConfigType =
-    ConfigType { describe: Some(POLICY_ITEM_FIND), keeps_spelling: true, ..ConfigType::DEFAULT };
+const POLICY_ITEM: ConfigType = ConfigType { describe: Some(POLICY_ITEM_FIND), ..ROTATION_ITEM };
 
 pub const ROTATION: ResourceType = ResourceType {
     name: "AWS::SecretsManager::RotationSchedule",
@@ -88,7 +87,8 @@ const ROTATION_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
-const ROTATION_ITEM: ConfigType = ConfigType { keeps_spelling: true, ..ConfigType::DEFAULT };
+const ROTATION_ITEM: ConfigType =
+    ConfigType { keeps_spelling: true, complete: |draft| draft.copy("", &[("SecretId", "Id")]), ..ConfigType::DEFAULT };
 
 pub const ATTACHMENT: ResourceType =
     ResourceType { name: "AWS::SecretsManager::SecretTargetAttachment", stack: Some(&ATTACHMENT_STACK), ..BASE };

@@ -57,7 +57,7 @@ struct Settings {
     group: String,
     mode: String,
     started_unix_ms: Option<i64>,
-    has_recovery_format: bool,
+    format: u32,
 }
 
 struct ScanError {
@@ -180,8 +180,7 @@ impl Worker<'_> {
     fn schedule_full_scan(&mut self, account: &Account<'_>) {
         let (state, now) = (&mut self.state, Instant::now());
         let Recorder { role, group, mode, started_unix_ms, .. } = account.recorder.record.clone();
-        let has_recovery_format = account.ctx.has_recovery_format();
-        let settings = Some(Settings { role, group, mode, started_unix_ms, has_recovery_format });
+        let settings = Some(Settings { role, group, mode, started_unix_ms, format: account.ctx.formats.active() });
         if state.settings != settings {
             (state.settings, state.last_full_scan) = (settings, None);
             state.unscanned = recorded_types::all().iter().map(|kind| kind.name).collect();
