@@ -586,3 +586,103 @@ def test_tagging_a_bucket_by_its_arn_is_checked(own):
         control.tag_resource(**target, Tags=[{"Key": "team", "Value": "b"}])
         refused(control.tag_resource, **target, Tags=[{"Key": "team", "Value": "c"}])
         refused(control.untag_resource, **target, TagKeys=["team"])
+
+
+def test_rules_see_the_defaults_of_the_handler_and_a_refusal_leaves_no_grant(own):
+    kms, rds, caches = own.client("kms"), own.client("rds"), own.client("elasticache")
+    key = kms.create_key()["KeyMetadata"]["Arn"]
+    # Only the services know the default parameter group and the members of a group.
+    guard = """
+    rule database when resourceType == "AWS::RDS::DBInstance" {
+        configuration.dBParameterGroups[0].dBParameterGroupName != /^default/
+    }
+    rule cache when resourceType == "AWS::ElastiCache::ReplicationGroup" {
+        configuration.nodeGroups[0].nodeGroupMembers[1] exists
+    }
+    """
+    with enforced(own, guard) as refused:
+        refused(
+            rds.create_db_instance, DBInstanceIdentifier="keyed", StorageEncrypted=True, KmsKeyId=key, **DATABASE
+        )
+        refused(
+            caches.create_replication_group,
+            ReplicationGroupId="keyed",
+            AtRestEncryptionEnabled=True,
+            KmsKeyId=key,
+            **CACHE,
+        )
+    assert kms.list_grants(KeyId=key)["Grants"] == []
+    assert outcome(rds.describe_db_instances, DBInstanceIdentifier="keyed") == "DBInstanceNotFound"
+
+
+def test_a_dry_run_that_rules_allow_stores_nothing(own):
+    ec2, group = own.client("ec2"), name("group")
+    volumes = len(ec2.describe_volumes()["Volumes"])
+    with enforced(own, "resourceType exists"):
+        create = {"GroupName": group, "Description": "test", "DryRun": True}
+        assert outcome(ec2.create_security_group, **create) == "DryRunOperation"
+        assert outcome(ec2.create_volume, AvailabilityZone=ZONE, Size=1, DryRun=True) == "DryRunOperation"
+        assert outcome(ec2.modify_volume, VolumeId="vol-0123", Size=2, DryRun=True) == "DryRunOperation"
+    assert outcome(ec2.describe_security_groups, GroupNames=[group]) == "InvalidGroup.NotFound"
+    assert len(ec2.describe_volumes()["Volumes"]) == volumes
+
+
+def test_a_retry_of_an_allowed_creation_succeeds_under_a_new_rule(own):
+    ec2 = own.client("ec2")
+    request = {"AvailabilityZone": ZONE, "Size": 1, "ClientToken": name("token")}
+    volume = ec2.create_volume(**request)["VolumeId"]
+    with enforced(own, "ENCRYPTED_VOLUMES") as refused:
+        assert ec2.create_volume(**request)["VolumeId"] == volume
+        refused(ec2.create_volume, **request | {"ClientToken": name("token")})
+
+
+def test_tags_of_ec2_and_permissions_of_topics(own):
+    ec2, sns = own.client("ec2"), own.client("sns")
+    tags = [{"Key": "team", "Value": "a"}]
+    group = {"GroupName": name("group"), "Description": "test"}
+    with enforced(own, "REQUIRED_TAGS", {"tag1Key": "team"}) as refused:
+        refused(ec2.create_security_group, **group)
+        tagged = [{"ResourceType": "security-group", "Tags": tags}]
+        created = ec2.create_security_group(**group, TagSpecifications=tagged)["GroupId"]
+        refused(ec2.delete_tags, Resources=[created])
+    topic = sns.create_topic(Name=name("topic"))["TopicArn"]
+    scope = {"ComplianceResourceTypes": ["AWS::SNS::Topic"]}
+    with enforced(own, "configuration.Policy != /999988887777/", Scope=scope) as refused:
+        grant = {"TopicArn": topic, "Label": "other", "ActionName": ["Publish"]}
+        refused(sns.add_permission, **grant, AWSAccountId=["999988887777"])
+        sns.add_permission(**grant, AWSAccountId=["444455556666"])
+
+
+def test_a_public_acl_is_refused_while_it_is_only_ignored(own):
+    s3, bucket = own.client("s3"), name("bucket")
+    s3.create_bucket(Bucket=bucket, ObjectOwnership="ObjectWriter")
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    guard = "supplementaryConfiguration.AccessControlList.grantList[ grantee is_string ] empty"
+    with enforced(own, guard, Scope={"ComplianceResourceTypes": ["AWS::S3::Bucket"]}) as refused:
+        s3.put_bucket_acl(Bucket=bucket, ACL="private")
+        refused(s3.put_bucket_acl, Bucket=bucket, ACL="public-read")
+
+
+def test_proactive_evaluation_takes_any_properties_of_each_type(own):
+    config = own.client("config")
+
+    def evaluate(kind, properties):
+        details = {"ResourceId": "proposed", "ResourceType": kind, "ResourceConfiguration": json.dumps(properties)}
+        started = config.start_resource_evaluation(ResourceDetails=details, EvaluationMode="PROACTIVE")
+        summary = config.get_resource_evaluation_summary(ResourceEvaluationId=started["ResourceEvaluationId"])
+        return summary["Compliance"]
+
+    with pytest.raises(ClientError, match="permitted") as info:
+        evaluate("AWS::None::None", {})
+    kinds = info.value.response["Error"]["Message"].split("[")[1].rstrip("]").split(", ")
+    assert len(kinds) >= 17
+    nested = """AccessControl BucketEncryption CorsConfiguration LifecycleConfiguration LoggingConfiguration
+        MetadataOptions NetworkInterfaces NotificationConfiguration ObjectLockConfiguration Policies
+        PointInTimeRecoverySpecification ProvisionedThroughput PublicAccessBlockConfiguration SSESpecification
+        SecurityGroupIngress StreamSpecification VersioningConfiguration WebsiteConfiguration""".split()
+    with enforced(own, "tags.team exists"):
+        for kind in kinds:
+            assert evaluate(kind, {}) == "NON_COMPLIANT", kind
+            for value in ("text", [7], {"Rules": [7]}):
+                properties = dict.fromkeys(nested, value) | {"Tags": [{"Key": "team", "Value": "a"}]}
+                assert evaluate(kind, properties) == "COMPLIANT", kind

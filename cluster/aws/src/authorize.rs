@@ -1,5 +1,6 @@
 //! May this caller do this? Asked for every resource of every call, before the operation runs.
 
+use crate::admission::Admission;
 use crate::arn::Arn;
 use crate::call::{Call, Federated, Identity, Principal};
 use crate::error::AwsError;
@@ -40,7 +41,7 @@ pub trait Authorizer: Send + Sync + 'static {
     }
 
     /// The check that authorized management calls pass before they change anything.
-    fn admission(&self) -> Option<&dyn Admission> {
+    fn admission(&self) -> Option<&Arc<dyn Admission>> {
         None
     }
 
@@ -48,18 +49,6 @@ pub trait Authorizer: Send + Sync + 'static {
     fn injected_fault(&self) -> Option<InjectedFault<'_>> {
         None
     }
-}
-
-/// Rejects a call for what it would do, whichever principal makes it.
-pub trait Admission: Send + Sync + 'static {
-    /// `service` is the prefix of the service's IAM actions, and `request` is the operation's JSON.
-    fn admit<'a>(
-        &'a self,
-        call: &'a Call,
-        service: &'static str,
-        operation: &'static str,
-        request: &'a [u8],
-    ) -> Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + 'a>>;
 }
 
 /// Adds an [`Admission`] to an authorizer.
@@ -74,8 +63,8 @@ impl Authorizer for WithAdmission {
         self.0.unique_id(principal)
     }
 
-    fn admission(&self) -> Option<&dyn Admission> {
-        Some(&*self.1)
+    fn admission(&self) -> Option<&Arc<dyn Admission>> {
+        Some(&self.1)
     }
 }
 

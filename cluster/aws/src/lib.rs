@@ -6,6 +6,7 @@
 //!
 //! Start reading at [`operation`].
 
+pub mod admission;
 pub mod arn;
 pub mod audit;
 pub mod authorize;
@@ -21,9 +22,10 @@ pub mod query;
 mod session;
 pub mod usage;
 
+pub use admission::{Admission, Deferred, EnforcedRules, Proposed};
 pub use arn::Arn;
 pub use audit::{Event, Recorder, Unrecorded};
-pub use authorize::{About, Admission, Authorizer, ResourcePolicy, RootOnly, WithAdmission, not_authorized};
+pub use authorize::{About, Authorizer, ResourcePolicy, RootOnly, WithAdmission, not_authorized};
 pub use breakwater_policy::Context as ConditionKeys;
 pub use call::{Call, Federated, Identity, Principal, Provenance, RequestId};
 pub use error::{AwsError, Fault, Namespace};

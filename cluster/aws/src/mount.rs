@@ -1,6 +1,7 @@
 //! What services give to a front door. It is here so that a change of the front door doesn't recompile the services.
 
-use crate::authorize::{Admission, Authorizer};
+use crate::admission::Admission;
+use crate::authorize::Authorizer;
 use crate::call::Call;
 use crate::operation::{Access, Invoked, OperationEntry, Plane, Protocol, Service};
 use bytes::Bytes;

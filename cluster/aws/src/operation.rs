@@ -376,6 +376,14 @@ fn authorize<O: Operation>(
     needs.authorize(call, authorizer)
 }
 
+/// The call is boxed to keep the futures of data calls small.
+fn with_admission(call: &Call, authorizer: &dyn Authorizer) -> Option<Box<Call>> {
+    let admission = authorizer.admission()?.clone();
+    let mut call = Box::new(call.clone());
+    call.provenance.admission = Some(admission);
+    Some(call)
+}
+
 fn invoke<'a, O: Operation>(
     ctx: &'a Arc<O::Context>,
     call: &'a Call,
@@ -384,8 +392,8 @@ fn invoke<'a, O: Operation>(
 ) -> Invoked<'a> {
     Box::pin(async move {
         let mut request = O::decode(&body)?;
-        // A data call's body may be large, and is freed here.
-        let change = (O::PLANE == Plane::Control && !O::READ_ONLY).then_some(body);
+        // A data call's body may be large.
+        drop(body);
         O::validate(call, &request)?;
         O::prepare(ctx, call, &mut request).await?;
         let decisions = authorize::<O>(ctx, call, &request, authorizer)?;
@@ -393,12 +401,8 @@ fn invoke<'a, O: Operation>(
         if let Some(fault) = authorizer.injected_fault() {
             fault.await?;
         }
-        if let Some(body) = change
-            && let Some(admission) = authorizer.admission()
-        {
-            admission.admit(call, O::ACTION.split(':').next().unwrap_or_default(), O::NAME, &body).await?;
-        }
-        let response = O::handle(ctx, call, request).await?;
+        let checked = if O::PLANE == Plane::Control && !O::READ_ONLY { with_admission(call, authorizer) } else { None };
+        let response = O::handle(ctx, checked.as_deref().unwrap_or(call), request).await?;
         O::encode(&response)
     })
 }

@@ -5,6 +5,7 @@ use crate::list::{ListQuery, list};
 use crate::page::Page;
 use crate::resource_kind::{Record, ResourceKind};
 use crate::store::{Change, Store, Versioned, put};
+use crate::tags::Tags;
 use breakwater_aws::{Arn, AwsError, Call};
 use breakwater_meta::{Compare, MetaClient};
 use futures::future::BoxFuture;
@@ -40,6 +41,17 @@ pub trait ServiceContext: Send + Sync + 'static {
     ) -> BoxFuture<'c, Result<Location, AwsError>> {
         let location = Location { key: kind.key(&call.scope, name), arn: kind.arn(&call.scope, name) };
         Box::pin(std::future::ready(Ok(location)))
+    }
+
+    /// Runs before the tagging operations give a resource these tags. Override it if rules are enforced on a kind: see
+    /// [`breakwater_aws::admission`].
+    fn admit_tags<'c>(
+        &'c self,
+        _call: &'c Call,
+        _arn: &'c str,
+        _tags: &'c Tags,
+    ) -> BoxFuture<'c, Result<(), AwsError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     fn store(&self) -> Store<'_> {

@@ -7,6 +7,7 @@ mod errors;
 pub mod exports;
 mod lookup_events;
 mod prelude;
+mod proposals;
 mod resource_types;
 mod selectors;
 mod shapes;

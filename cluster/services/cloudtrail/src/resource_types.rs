@@ -121,6 +121,7 @@ const TRAIL_ITEM: ConfigType = ConfigType {
             of_trail_bucket("GetPublicAccessBlock", "/PublicAccessBlockConfiguration"),
         ),
     ],
+    propose: Some(crate::proposals::trail),
     ..ConfigType::DEFAULT
 };
 

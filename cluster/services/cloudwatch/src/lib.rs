@@ -16,6 +16,7 @@ pub mod math;
 mod metric;
 mod period;
 mod prelude;
+mod proposals;
 mod put_metric_data;
 mod resource_types;
 mod search;

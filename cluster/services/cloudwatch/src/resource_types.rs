@@ -60,6 +60,7 @@ const ALARM_ITEM: ConfigType = ConfigType {
     volatile: &["StateReason", "StateReasonData", "StateUpdatedTimestamp", "StateValue", "StateTransitionedTimestamp"],
     is_original: true,
     synonyms: &[("oKActions", "okactions")],
+    propose: Some(crate::proposals::alarm),
     ..ConfigType::DEFAULT
 };
 

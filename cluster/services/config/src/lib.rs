@@ -27,7 +27,6 @@ mod start;
 mod tasks;
 mod writer;
 
-pub use admission::Readers;
 pub use context::Context;
 pub use resource_types::DESCRIPTION;
 pub use start::start;

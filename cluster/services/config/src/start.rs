@@ -1,7 +1,7 @@
 //! Starts AWS Config on a control node.
 
 use crate::SERVICE;
-use crate::admission::{Enforcement, Readers};
+use crate::admission::Enforcement;
 use crate::context::{Context, PRINCIPAL};
 use crate::tasks::{DeliverHistory, DeliverSnapshots, RecordResources, Remediate};
 use breakwater_audit::AuditService;
@@ -16,7 +16,6 @@ pub fn start(
     buckets: Arc<breakwater_s3::Context>,
     topics: Arc<breakwater_sns::Context>,
     keys: Arc<Keys>,
-    readers: Readers,
     history_interval: Duration,
 ) {
     let (meta, clock, clients) = (platform.meta.clone(), platform.clock.clone(), platform.clients(PRINCIPAL));
@@ -38,6 +37,6 @@ pub fn start(
     platform.tasks.spawn(DeliverSnapshots::new(context.clone()));
     platform.tasks.spawn(DeliverHistory::new(context.clone()));
     platform.tasks.spawn(Remediate(context.clone()));
-    platform.admit_with(Arc::new(Enforcement { ctx: context.clone(), readers }));
+    platform.admit_with(Arc::new(Enforcement(context.clone())));
     platform.mount(&SERVICE, &context);
 }

@@ -13,6 +13,7 @@ mod hosts;
 mod kinds;
 mod parameter_groups;
 mod prelude;
+mod proposals;
 mod record;
 mod resource_types;
 mod scaling;

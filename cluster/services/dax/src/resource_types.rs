@@ -97,6 +97,7 @@ const CLUSTER_ITEM: ConfigType = ConfigType {
         "AWS::EC2::SecurityGroup",
         "/SecurityGroups/*/SecurityGroupIdentifier",
     )],
+    propose: Some(crate::proposals::cluster),
     ..ConfigType::DEFAULT
 };
 

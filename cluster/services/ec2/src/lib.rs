@@ -7,6 +7,7 @@
 //!
 //! Start reading at [`operation`].
 
+mod admission;
 mod client_tokens;
 mod context;
 mod endpoints;
@@ -19,16 +20,18 @@ mod kinds;
 mod launch_templates;
 mod networks;
 mod operation;
+mod proposals;
 mod resource_types;
 mod snapshots;
 mod store;
 mod tags;
+#[cfg(test)]
+mod tests;
 mod volumes;
 
 pub use context::{Context, Parts, Roles, Settings};
 pub use filters::fuzz_ec2_filter;
 pub use instances::fuzz_key_pair;
-pub use launch_templates::merge_launch_template;
 pub use networks::{BalancerInterface, balancer_role_arn};
 pub use resource_types::DESCRIPTION;
 pub use store::{Store, VERSION_KEY};
@@ -77,7 +80,7 @@ const SERVICE: Service<Context> = Service {
 /// Also returns the handler for requests from compute-nodes.
 pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> (Arc<Context>, Arc<dyn Handler>) {
     let ctx = Arc::new(Context::new(platform.clone(), settings, parts));
-    platform.tasks.spawn(client_tokens::ExpireClientTokens { clock: platform.clock.clone() });
+    platform.tasks.spawn(client_tokens::expiry(platform));
     platform.vpcs.directory.get_or_init(|| ctx.clone());
     platform.tasks.spawn(endpoints::PublishEndpoints(ctx.clone()));
     instances::start(&ctx);

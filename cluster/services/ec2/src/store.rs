@@ -15,7 +15,7 @@ use breakwater_meta::{Compare, MetaError, Op, Txn};
 use breakwater_resources::{Tags, put, zones};
 use breakwater_types::{AccountId, Scope, Zone, formats};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -79,6 +79,17 @@ impl<'a> Store<'a> {
     /// The account's records, ordered by id.
     pub fn all<R: Resource>(&self) -> Result<Vec<R>, AwsError> {
         self.scan(&prefix(R::KIND, Some(&self.scope.account)))
+    }
+
+    /// Reads the account's records one at a time, ordered by id, from the first whose id isn't less than `id`. It
+    /// doesn't see this store's own writes.
+    pub fn starting_at<R: Resource>(&self, id: &str) -> impl Iterator<Item = Result<R, AwsError>> + use<'a, R> {
+        let mirror = &self.ctx.view.mirror;
+        let prefix = prefix(R::KIND, Some(&self.scope.account));
+        let first = mirror.next_key(&key(R::KIND, &self.scope.account, id));
+        let keys = std::iter::successors(first, move |key| mirror.next_key(&[key, &[0][..]].concat()));
+        let keys = keys.take_while(move |key| key.starts_with(&prefix));
+        keys.filter_map(move |key| mirror.get(&key)).map(|entry| decode(&entry.value))
     }
 
     /// The records of every account, for what the region shares: capacity and public addresses.
@@ -169,6 +180,12 @@ impl<'a> Store<'a> {
         Ok(if tags.is_empty() { Value::Null } else { list.collect() })
     }
 
+    /// The ids of the records that were written. A resource's details and tags have its id.
+    pub(crate) fn written_ids(&self) -> BTreeSet<String> {
+        let ids = self.writes.keys().filter_map(|key| key.rsplit(|byte| *byte == b'/').next());
+        ids.map(|id| String::from_utf8_lossy(id).into_owned()).collect()
+    }
+
     /// Returns the writes, which apply only if nothing has changed since the store was read.
     pub fn into_txn(self) -> Txn {
         let Store { version, writes, mut compares, mut ops, .. } = self;
@@ -193,7 +210,14 @@ impl<'a> Store<'a> {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    pub static DECODED_RECORDS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 fn decode<R: Resource>(value: &[u8]) -> Result<R, AwsError> {
+    #[cfg(test)]
+    DECODED_RECORDS.set(DECODED_RECORDS.get() + 1);
     from_stored(value).map_err(AwsError::internal)
 }
 

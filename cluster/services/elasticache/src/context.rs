@@ -39,6 +39,10 @@ impl ServiceContext for Context {
         kind.copied().ok_or_else(|| AwsError::client("InvalidARN", format!("{arn} is not a valid ARN of a resource.")))
     }
 
+    fn admit_tags<'c>(&'c self, call: &'c Call, arn: &'c str, tags: &'c Tags) -> BoxFuture<'c, Result<(), AwsError>> {
+        Box::pin(self.admit_cache_tags(call, arn, tags))
+    }
+
     /// A member of a replication group has its own ARN, and the tags of the group.
     fn locate<'c>(
         &'c self,

@@ -1,5 +1,6 @@
 //! The part of creating a cache that replication groups and cache clusters share.
 
+use crate::admission;
 use crate::aliases::VALKEY;
 use crate::conditions;
 use crate::describe::engine_name;
@@ -286,6 +287,11 @@ impl CreateOptions {
             data_key: None,
             seed_key: None,
         };
+        if let Some(rules) = admission::rules(call).await? {
+            let shards = ctx.create_shards(&config, &servers, &new.shards, &[]).await?;
+            let shards = if shards.is_empty() { std::slice::from_ref(&servers) } else { &shards };
+            ctx.admit_new(call, &*rules, (&config, shards), self.kms_key_id.as_deref()).await?;
+        }
         if self.kms_key_id.is_some() || config.is_encrypted && ctx.can_store_new_fields() {
             // A repeated request leaves no grant behind.
             if ctx.find_cache(call, kind, &config.name).await?.is_some() {

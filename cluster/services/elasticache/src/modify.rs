@@ -245,7 +245,9 @@ impl ResourceOperation for ModifyReplicationGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: GroupRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let StoredGroup { mut config, mut shards } = ctx.group(call, &request.replication_group_id).await?;
+            let stored = ctx.group(call, &request.replication_group_id).await?;
+            let before = (stored.config.record.clone(), stored.records());
+            let StoredGroup { mut config, mut shards } = stored;
             let record = &mut config.record;
             let previous_alias = record.alias.clone();
             // The first shard is modified, and the others copy its settings.
@@ -282,6 +284,8 @@ impl ResourceOperation for ModifyReplicationGroup {
                 to.settings.clone_from(&from.settings);
                 to.users.clone_from(&from.users);
             }
+            let records = Vec::from_iter(shards.iter().map(|shard| shard.record.clone()));
+            ctx.admit_change(call, (&before.0, &before.1), (&config.record, &records)).await?;
             let mut change = ctx.group_change(call, &config, &shards)?;
             change.compares.extend(unchanged);
             change.ops.extend(group);
@@ -374,8 +378,11 @@ impl ResourceOperation for ModifyCacheCluster {
         ctx.commit(call, || async {
             let StoredCluster { mut config, mut servers } = ctx.cluster(call, identifier).await?;
             let previous_alias = config.record.alias.clone();
+            let before = (config.record.clone(), [servers.record.clone()]);
             request.resize(ctx, &mut config.record, &mut servers.record).await?;
             request.options.apply(ctx, call, &mut config.record, &mut servers.record).await?;
+            let after = (&config.record, std::slice::from_ref(&servers.record));
+            ctx.admit_change(call, (&before.0, &before.1), after).await?;
             let view = ShardView { ctx, scope: &call.scope, config: &config.record, servers: &servers.record };
             let response = json!({"CacheCluster": view.cluster(None, true)});
             let compares = vec![config.unchanged(), servers.unchanged()];

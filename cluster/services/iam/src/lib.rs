@@ -21,6 +21,7 @@ pub mod passwords;
 mod pem;
 mod policies;
 mod prelude;
+mod proposals;
 mod resource_types;
 pub mod roles;
 pub mod root_user;

@@ -14,6 +14,7 @@ mod macs;
 mod on_key;
 mod policies;
 mod prelude;
+mod proposals;
 mod resource_types;
 mod rotation;
 mod shapes;

@@ -145,6 +145,7 @@ const KEY_ITEM: ConfigType = ConfigType {
     supplementary: &[("KeyRotationStatus", of_key("GetKeyRotationStatus", ""))],
     is_original: true,
     synonyms: &[("aWSAccountId", "awsaccountId")],
+    propose: Some(crate::proposals::key),
     ..ConfigType::DEFAULT
 };
 

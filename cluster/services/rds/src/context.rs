@@ -39,6 +39,10 @@ impl ServiceContext for Context {
         &self.meta
     }
 
+    fn admit_tags<'c>(&'c self, call: &'c Call, arn: &'c str, tags: &'c Tags) -> BoxFuture<'c, Result<(), AwsError>> {
+        Box::pin(self.admit_new_tags(call, arn, tags))
+    }
+
     /// An ARN of another account or Region must not resolve to the caller's resource of the same name.
     fn locate<'c>(
         &'c self,

@@ -6,6 +6,7 @@
 //! Start reading at [`instances`]. [`tasks::failover`] promotes standbys.
 
 mod addresses;
+mod admission;
 mod api;
 mod archive;
 mod arns;

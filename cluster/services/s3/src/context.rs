@@ -1,5 +1,6 @@
 //! The state that operations and tasks share.
 
+use crate::admission::admit;
 use crate::errors::{conflict, from_store, no_bucket};
 use crate::memory::Transfers;
 use crate::notifications::Notifier;
@@ -48,9 +49,8 @@ impl Context {
     }
 
     /// Updates a bucket's record, in one transaction with the call's audit event.
-    #[boxed]
     pub async fn change_bucket(
-        &self,
+        self: &Arc<Self>,
         call: &Call,
         bucket: &Bucket,
         edit: &(dyn Fn(&mut Bucket) -> Result<(), AwsError> + Sync),
@@ -58,7 +58,9 @@ impl Context {
         let plan = || async {
             let found = self.find_bucket(call, &bucket.name).await?.filter(|found| found.record.id == bucket.id);
             let mut found = found.ok_or_else(|| no_bucket(&bucket.name))?;
+            let before = found.record.clone();
             edit(&mut found.record)?;
+            admit(self, call, Some(&before), &found.record).await?;
             Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         };
         self.store().commit(call, plan).await.map(|(response, _)| response)

@@ -6,6 +6,7 @@
 
 mod account;
 mod acl;
+mod admission;
 mod attributes;
 mod buckets;
 mod checksums;

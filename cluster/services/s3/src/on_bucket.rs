@@ -424,10 +424,7 @@ impl<T: OnBucket> Operation for Adapter<T> {
         if T::HIDES_MISSING_OBJECT && is_missing && !is_website && !input.may(LIST_BUCKET) {
             return Err(errors::denied());
         }
-        // AWS Config reads the policy in the name of any caller whose change it checks.
-        if client.is_some() || T::NAME != "GetBucketPolicy" {
-            policies::check_manager(&call.principal, &target.bucket, T::NAME)?;
-        }
+        policies::check_manager(&call.principal, &target.bucket, T::NAME)?;
         let bucket = target.bucket.clone();
         checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
         T::handle(ctx, call, bucket, input).await

@@ -13,6 +13,7 @@ mod on_secret;
 mod passwords;
 mod policies;
 mod prelude;
+mod proposals;
 mod record;
 mod resource_types;
 mod rotation;

@@ -1,5 +1,6 @@
 //! The state and the errors that the operations share.
 
+use crate::admission::propose;
 use crate::backlog::Backlog;
 use crate::keyed_limit::KeyedLimit;
 use crate::mail::Mailer;
@@ -8,7 +9,7 @@ use crate::queues::Queues;
 use crate::signing::Signer;
 use breakwater_aws::Arn;
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::{Api, Location, ResourceKind};
+use breakwater_resources::{Api, Location, ResourceKind, Tags};
 use breakwater_service_keys::{DataKeyCache, ServiceKeys};
 use breakwater_types::formats::{Formats, METRICS, RECOVERY};
 use breakwater_types::{AccountId, Region, SharedClock};
@@ -102,6 +103,16 @@ impl ServiceContext for Context {
 
     fn kind_of(arn: &str) -> Result<ResourceKind, AwsError> {
         check_length("TopicArn", arn.split(':').count()).map(|()| TOPIC)
+    }
+
+    fn admit_tags<'c>(&'c self, call: &'c Call, arn: &'c str, tags: &'c Tags) -> BoxFuture<'c, Result<(), AwsError>> {
+        Box::pin(async move {
+            let owner =
+                SnsArn::parse(&call.scope.region, "TopicArn", arn).map_or((*call.scope).clone(), |arn| arn.scope);
+            let Some(rules) = call.enforced_rules(&owner.account, "sns").await? else { return Ok(()) };
+            let before = propose(&owner, &self.get(call, arn).await?.record);
+            rules.check(Some(before.clone()), before.with_tags(tags), &[]).await
+        })
     }
 
     /// Policies name the topic of a subscription. Text that isn't a valid ARN is a topic's name, as in CreateTopic; the

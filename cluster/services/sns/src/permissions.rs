@@ -1,7 +1,7 @@
 //! AddPermission and RemovePermission: statements of a topic's policy.
 
+use crate::admission::admit;
 use crate::attributes::default_policy;
-use crate::context::SnsArn;
 use crate::prelude::*;
 
 #[derive(Deserialize)]
@@ -21,8 +21,10 @@ async fn edit_statements(
     arn: &str,
     edit: impl Fn(&mut Vec<Value>, String) -> Result<(), AwsError> + Send + Sync,
 ) -> Result<Value, AwsError> {
-    let scope = SnsArn::parse(&call.scope.region, "TopicArn", arn)?.scope;
-    ctx.update(call, arn, |topic: &mut Topic| {
+    ctx.commit(call, || async {
+        let (scope, mut stored) = ctx.topic(call, arn).await?;
+        let before = stored.record.clone();
+        let topic = &mut stored.record;
         let mut policy = match topic.attributes.remove("Policy") {
             Some(text) => serde_json::from_str(&text).map_err(AwsError::internal)?,
             None => default_policy(&scope, &topic.name),
@@ -39,7 +41,8 @@ async fn edit_statements(
             policy["Statement"] = statements.into();
             topic.attributes.insert("Policy".to_owned(), policy.to_string());
         }
-        Ok(json!({}))
+        admit(call, &scope, Some(&before), topic).await?;
+        Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
     })
     .await
 }

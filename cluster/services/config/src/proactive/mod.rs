@@ -5,8 +5,6 @@
 //! | `proactive/summary/ID` | [`Summary`] |
 //! | `proactive/report/ID` | [`Report`] |
 
-pub mod new_resources;
-pub mod permissions;
 mod properties;
 pub mod resource;
 mod supported;
@@ -17,6 +15,7 @@ use crate::evaluator::Evaluator;
 use crate::prelude::*;
 use crate::record::{Compliance, Rule};
 use crate::rules::invalid;
+use breakwater_descriptions::proposal::Overlay;
 use breakwater_types::Scope;
 use breakwater_types::formats::RECOVERY;
 use md5::{Digest, Md5};
@@ -84,8 +83,8 @@ pub struct StartRequest {
 async fn evaluate(ctx: &Context, call: &Call, details: &Value) -> Result<Report, AwsError> {
     let text = |member: &str| details[member].as_str().unwrap_or_default();
     let properties = properties::parse(text("ResourceConfiguration"))?;
-    let resource = properties::to_resource(&call.scope, text("ResourceType"), &properties)?;
-    let mut item = resource.into_item(ctx, call).await?;
+    let resource = properties::propose(ctx, call, text("ResourceType"), &properties).await?;
+    let mut item = resource::into_item(ctx, call, resource).await?;
     text("ResourceId").clone_into(&mut item.id);
     let mut results = Vec::new();
     for rule in ctx.all::<Rule>(call).await?.into_iter().filter(Rule::is_proactive) {
@@ -252,7 +251,7 @@ pub async fn compliance_details(
                 {"EvaluationResultQualifier": qualifier, "OrderingTimestamp": time, "ResourceEvaluationId": id},
             "ComplianceType": compliance.name(), "ResultRecordedTime": time, "ConfigRuleInvokedTime": time,
         });
-        resource::set_member(&mut result, "Annotation", &annotation.into());
+        result.set("Annotation", &annotation.into());
         result
     }))
 }

@@ -3,7 +3,8 @@
 use crate::evaluator::GUARD;
 use crate::managed_rules;
 use crate::prelude::*;
-use crate::proactive::{self, resource::elements};
+use crate::proactive;
+use breakwater_descriptions::proposal::elements;
 use breakwater_guard_language::Policy;
 
 const POLICY_RUNTIME: &str = "guard-2.x.x";

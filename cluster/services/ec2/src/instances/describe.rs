@@ -1,9 +1,9 @@
 //! DescribeInstances.
 
-use super::record::{InstanceDetails, describe_state};
+use super::record::{InstanceDetails, describe_state, named_or_all};
 use super::types::{ARCHITECTURE, InstanceType};
 use super::{metadata, profiles};
-use crate::filters::FilterPaths;
+use crate::filters::FILTERS_ONLY;
 use crate::operation::{Ec2Operation, Invocation};
 use crate::store::Store;
 use crate::{ec2_operation, networks};
@@ -20,65 +20,6 @@ use tokio::time::Instant;
 /// How long after a change of state a description waits for the next one.
 const SETTLE_TIMEOUT_MS: i64 = 3_000;
 
-const FILTERS: FilterPaths = &[
-    ("architecture", "Architecture"),
-    ("availability-zone", "Placement.AvailabilityZone"),
-    ("availability-zone-id", "Placement.AvailabilityZoneId"),
-    ("block-device-mapping.delete-on-termination", "BlockDeviceMappings.Ebs.DeleteOnTermination"),
-    ("block-device-mapping.device-name", "BlockDeviceMappings.DeviceName"),
-    ("block-device-mapping.status", "BlockDeviceMappings.Ebs.Status"),
-    ("block-device-mapping.volume-id", "BlockDeviceMappings.Ebs.VolumeId"),
-    ("client-token", "ClientToken"),
-    ("dns-name", "PublicDnsName"),
-    ("ebs-optimized", "EbsOptimized"),
-    ("group-id", "SecurityGroups.GroupId"),
-    ("group-name", "SecurityGroups.GroupName"),
-    ("iam-instance-profile.arn", "IamInstanceProfile.Arn"),
-    ("iam-instance-profile.id", "IamInstanceProfile.Id"),
-    ("image-id", "ImageId"),
-    ("instance-id", "InstanceId"),
-    ("instance-lifecycle", "InstanceLifecycle"),
-    ("instance-state-code", "State.Code"),
-    ("instance-state-name", "State.Name"),
-    ("instance-type", "InstanceType"),
-    ("instance.group-id", "SecurityGroups.GroupId"),
-    ("instance.group-name", "SecurityGroups.GroupName"),
-    ("ip-address", "PublicIpAddress"),
-    ("key-name", "KeyName"),
-    ("launch-index", "AmiLaunchIndex"),
-    ("launch-time", "LaunchTime"),
-    ("metadata-options.http-endpoint", "MetadataOptions.HttpEndpoint"),
-    ("metadata-options.http-put-response-hop-limit", "MetadataOptions.HttpPutResponseHopLimit"),
-    ("metadata-options.http-tokens", "MetadataOptions.HttpTokens"),
-    ("metadata-options.instance-metadata-tags", "MetadataOptions.InstanceMetadataTags"),
-    ("monitoring-state", "Monitoring.State"),
-    ("network-interface.addresses.association.public-ip", "NetworkInterfaces.Association.PublicIp"),
-    ("network-interface.addresses.private-ip-address", "NetworkInterfaces.PrivateIpAddress"),
-    ("network-interface.association.public-ip", "NetworkInterfaces.Association.PublicIp"),
-    ("network-interface.group-id", "NetworkInterfaces.Groups.GroupId"),
-    ("network-interface.group-name", "NetworkInterfaces.Groups.GroupName"),
-    ("network-interface.mac-address", "NetworkInterfaces.MacAddress"),
-    ("network-interface.network-interface-id", "NetworkInterfaces.NetworkInterfaceId"),
-    ("network-interface.private-ip-address", "NetworkInterfaces.PrivateIpAddress"),
-    ("network-interface.subnet-id", "NetworkInterfaces.SubnetId"),
-    ("network-interface.vpc-id", "NetworkInterfaces.VpcId"),
-    ("owner-id", "OwnerId"),
-    ("platform", "Platform"),
-    ("platform-details", "PlatformDetails"),
-    ("private-dns-name", "PrivateDnsName"),
-    ("private-ip-address", "PrivateIpAddress"),
-    ("reservation-id", "ReservationId"),
-    ("root-device-name", "RootDeviceName"),
-    ("root-device-type", "RootDeviceType"),
-    ("source-dest-check", "SourceDestCheck"),
-    ("state-reason-code", "StateReason.Code"),
-    ("state-reason-message", "StateReason.Message"),
-    ("subnet-id", "SubnetId"),
-    ("tenancy", "Placement.Tenancy"),
-    ("virtualization-type", "VirtualizationType"),
-    ("vpc-id", "VpcId"),
-];
-
 /// Describes instances. It reads the account's volumes once.
 pub struct Describer<'s> {
     store: &'s Store<'s>,
@@ -88,8 +29,12 @@ pub struct Describer<'s> {
 
 impl<'s> Describer<'s> {
     pub fn new(store: &'s Store<'s>) -> Result<Describer<'s>, AwsError> {
-        let volumes = store.all::<Volume>()?.into_iter();
-        let mut attached: Vec<_> = volumes.filter_map(|volume| Some((volume.attachment?, volume.id))).collect();
+        Ok(Describer::with_volumes(store, store.all()?))
+    }
+
+    fn with_volumes(store: &'s Store<'s>, volumes: Vec<Volume>) -> Describer<'s> {
+        let mut attached: Vec<_> =
+            volumes.into_iter().filter_map(|volume| Some((volume.attachment?, volume.id))).collect();
         // Scripts take the first mapping for the root device.
         attached.sort_by_key(|(one, _)| (!["/dev/xvda", "/dev/sda1"].contains(&&one.device[..]), one.device.clone()));
         let mut mappings: BTreeMap<String, Vec<Value>> = BTreeMap::new();
@@ -108,7 +53,7 @@ impl<'s> Describer<'s> {
             let mapping = json!({"DeviceName": attachment.device, "Ebs": ebs});
             mappings.entry(attachment.instance_id).or_default().push(mapping);
         }
-        Ok(Describer { store, mappings })
+        Describer { store, mappings }
     }
 
     pub fn instance(&self, instance: &Instance) -> Result<Value, AwsError> {
@@ -169,7 +114,7 @@ impl<'s> Describer<'s> {
 }
 
 /// What is the same for every instance.
-fn constant_members() -> Value {
+pub fn constant_members() -> Value {
     json!({
         "Architecture": ARCHITECTURE,
         "RootDeviceType": "ebs",
@@ -220,6 +165,37 @@ pub struct DescribeRequest {
     pub instance_ids: Vec<String>,
 }
 
+/// Names instances by reservation and launch index. Each has its own id, and then those of its volumes.
+fn index(store: &Store<'_>, instance_ids: &[String]) -> Result<Vec<(String, Vec<String>)>, AwsError> {
+    let mut entries = BTreeMap::new();
+    for Instance { id, reservation_id, launch_index, .. } in named_or_all(store, instance_ids)? {
+        entries.insert(id.clone(), (format!("{reservation_id}/{launch_index:04}"), vec![id]));
+    }
+    for volume in store.all::<Volume>()? {
+        if let Some((_, ids)) = volume.attachment.and_then(|attachment| entries.get_mut(&attachment.instance_id)) {
+            ids.push(volume.id);
+        }
+    }
+    Ok(entries.into_values().collect())
+}
+
+/// Describes an entry of [`index`], with the `ReservationId` by which the response is grouped.
+fn describe_indexed(store: &Store<'_>, ids: &[String], needs_interface: bool) -> Result<Option<Value>, AwsError> {
+    let Some(instance) = store.find::<Instance>(&ids[0])? else { return Ok(None) };
+    let volumes = ids[1..].iter().filter_map(|id| store.find(id).transpose()).collect::<Result<_, _>>()?;
+    let mut description = Describer::with_volumes(store, volumes).instance(&instance)?;
+    description["ReservationId"] = json!(instance.reservation_id);
+    description[FILTERS_ONLY] = json!({"OwnerId": instance.account});
+    // Filters also reach the members that only DescribeNetworkInterfaces returns.
+    if needs_interface
+        && description["NetworkInterfaces"][0].is_object()
+        && let Some(interface) = store.find(&instance.interface_id)?
+    {
+        description[FILTERS_ONLY]["NetworkInterfaces"] = json!([networks::describe_interface(store, &interface)?]);
+    }
+    Ok(Some(description))
+}
+
 pub struct DescribeInstances;
 
 impl Ec2Operation for DescribeInstances {
@@ -228,19 +204,11 @@ impl Ec2Operation for DescribeInstances {
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
         settle(op, &request.instance_ids).await?;
         let store = op.read().await?;
-        let describer = Describer::new(&store)?;
-        let mut all = Vec::new();
-        for instance in super::record::named_or_all(&store, &request.instance_ids)? {
-            let mut description = describer.instance(&instance)?;
-            // These are only there for filters and for grouping.
-            description["OwnerId"] = json!(instance.account);
-            description["ReservationId"] = json!(instance.reservation_id);
-            all.push((format!("{}/{:04}", instance.reservation_id, instance.launch_index), description));
-        }
-        let mut response = op.page("Reservations", all, FILTERS)?;
+        let needs_interface = op.filters().iter().any(|filter| filter.name.starts_with("network-interface."));
+        let describe = |_: &str, ids: &[String]| describe_indexed(&store, ids, needs_interface);
+        let mut response = op.page_by_index("Reservations", || index(&store, &request.instance_ids), describe)?;
         let mut reservations: BTreeMap<String, Vec<Value>> = BTreeMap::new();
         for instance in response["Reservations"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-            instance.remove("OwnerId");
             if let Some(Value::String(id)) = instance.remove("ReservationId") {
                 reservations.entry(id).or_default().push(Value::Object(std::mem::take(instance)));
             }

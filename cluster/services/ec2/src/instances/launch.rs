@@ -13,13 +13,13 @@ use crate::networks::{self, NewInterface};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
 use crate::volumes::{self, VolumePlan};
-use crate::{ec2_operation, images};
+use crate::{admission, ec2_operation, images};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState, PublicKey};
 use breakwater_compute_contract::networks::Subnet;
 use breakwater_compute_contract::snapshots::Snapshot;
 use breakwater_compute_contract::volumes::VolumeSource;
-use breakwater_types::NodeName;
+use breakwater_types::{NodeName, Zone};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -192,7 +192,7 @@ fn details(op: &Invocation<'_>, request: &RunRequest, size: InstanceType) -> Res
 }
 
 /// Returns the id of a new instance's interface.
-fn connect(store: &mut Store<'_>, launch: &Launch, instance_id: &str, host: &Host) -> Result<String, AwsError> {
+fn connect(store: &mut Store<'_>, launch: &Launch, instance_id: &str, zone: &Zone) -> Result<String, AwsError> {
     let network = &launch.network;
     let (private_address, has_public_address, description) = match &network.interface {
         Interface::Existing(id) => return Ok(networks::attach_interface(store, id, instance_id)?.id),
@@ -200,7 +200,7 @@ fn connect(store: &mut Store<'_>, launch: &Launch, instance_id: &str, host: &Hos
             (*private_address, *has_public_address, description.clone())
         }
     };
-    let subnet = network.subnets.iter().find(|subnet| subnet.zone == host.zone);
+    let subnet = network.subnets.iter().find(|subnet| subnet.zone == *zone);
     let subnet = subnet.ok_or_else(|| AwsError::internal("the host is in no zone of the request"))?;
     // The subnet or a group may have been deleted since the request was authorized.
     let subnet: Subnet = store.get(&subnet.id)?;
@@ -269,8 +269,55 @@ impl Ec2Operation for RunInstances {
         let (details, user_data) = (details(op, request, size)?, decode_user_data(&request.user_data)?);
         let metadata = request.metadata_options.apply(metadata::DEFAULT)?;
         let counts_before = counts(&store, request, launch)?;
+        let create = |store: &mut Store<'_>,
+                      (host, zone): (NodeName, &Zone),
+                      plans: &[VolumePlan],
+                      (reservation_id, launch_index): (&str, _)| {
+            let id = kinds::INSTANCE.new_id();
+            let instance = Instance {
+                interface_id: connect(store, launch, &id, zone)?,
+                id,
+                account: store.account(),
+                reservation_id: reservation_id.to_owned(),
+                launch_index,
+                host,
+                zone: zone.clone(),
+                image_id: request.image_id.clone(),
+                instance_type: size.name(),
+                vcpus: size.vcpus,
+                memory_mib: size.memory_mib,
+                state: InstanceState::Pending,
+                generation: 1,
+                is_forced: false,
+                reason: None,
+                root_device: launch.image.root_device.clone(),
+                user_data: user_data.clone(),
+                key: launch.key.as_ref().map(|key| PublicKey { name: key.name.clone(), openssh: key.openssh() }),
+                profile: profile.map(|profile| profile.new_association()),
+                metadata,
+                launched_unix_ms: store.now_unix_ms,
+                state_changed_unix_ms: store.now_unix_ms,
+            };
+            store.create(&instance)?;
+            request.used_template.iter().try_for_each(|template| template.tag(store, &instance.id))?;
+            store.put(&InstanceDetails { id: instance.id.clone(), ..details.clone() })?;
+            for ((device, _), plan) in launch.image.mappings.iter().zip(plans) {
+                volumes::create_attached(store, plan, &instance, device)?;
+            }
+            Ok::<_, AwsError>(instance)
+        };
         // An invalid mapping is reported before a lack of capacity.
         let mut plans = vec![plan_volumes(op, launch).await?];
+        // The zone is chosen later, so an instance must comply in each candidate.
+        for Subnet { zone, .. } in &launch.network.subnets {
+            op.admit_early(&|store| {
+                create(store, (hosts::host_in(store, zone)?, zone), &plans[0], ("r-", 0)).map(drop)
+            })
+            .await?;
+        }
+        if op.is_dry_run() {
+            return Err(admission::dry_run());
+        }
         let capacity_before = capacity(&store, launch)?;
         let reachable = hosts::probe(op.ctx, capacity_before.names()).await;
         for _ in 1..place(capacity_before, size, counts_before, &reachable)?.len() {
@@ -281,38 +328,7 @@ impl Ec2Operation for RunInstances {
             let hosts = place(capacity(store, launch)?, size, (min, max.min(plans.len())), &reachable)?;
             let (reservation_id, mut instances) = (kinds::new_id("r"), Vec::new());
             for ((host, plans), launch_index) in hosts.into_iter().zip(&plans).zip(0..) {
-                let id = kinds::INSTANCE.new_id();
-                let instance = Instance {
-                    interface_id: connect(store, launch, &id, &host)?,
-                    id,
-                    account: store.account(),
-                    reservation_id: reservation_id.clone(),
-                    launch_index,
-                    host: host.name,
-                    zone: host.zone,
-                    image_id: request.image_id.clone(),
-                    instance_type: size.name(),
-                    vcpus: size.vcpus,
-                    memory_mib: size.memory_mib,
-                    state: InstanceState::Pending,
-                    generation: 1,
-                    is_forced: false,
-                    reason: None,
-                    root_device: launch.image.root_device.clone(),
-                    user_data: user_data.clone(),
-                    key: launch.key.as_ref().map(|key| PublicKey { name: key.name.clone(), openssh: key.openssh() }),
-                    profile: profile.map(|profile| profile.new_association()),
-                    metadata,
-                    launched_unix_ms: store.now_unix_ms,
-                    state_changed_unix_ms: store.now_unix_ms,
-                };
-                store.create(&instance)?;
-                request.used_template.iter().try_for_each(|template| template.tag(store, &instance.id))?;
-                store.put(&InstanceDetails { id: instance.id.clone(), ..details.clone() })?;
-                for ((device, _), plan) in launch.image.mappings.iter().zip(plans) {
-                    volumes::create_attached(store, plan, &instance, device)?;
-                }
-                instances.push(instance);
+                instances.push(create(store, (host.name, &host.zone), plans, (&reservation_id, launch_index))?);
             }
             let describer = Describer::new(store)?;
             let described = instances.iter().map(|instance| describer.instance(instance));

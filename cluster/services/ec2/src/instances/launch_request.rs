@@ -211,7 +211,7 @@ pub struct Launch {
 
 impl RunRequest {
     pub fn instance_type(&self) -> &str {
-        given(&self.instance_type).unwrap_or("m1.small")
+        given(&self.instance_type).unwrap_or(super::DEFAULT_TYPE)
     }
 
     pub fn resolve(&self, store: &Store<'_>) -> Result<&Launch, AwsError> {

@@ -11,7 +11,7 @@ mod key_pairs;
 mod launch;
 mod launch_request;
 mod lifecycle;
-mod metadata;
+pub(crate) mod metadata;
 pub(crate) mod profiles;
 mod record;
 mod reports;
@@ -20,11 +20,14 @@ mod status_metrics;
 mod tasks;
 mod types;
 
+pub use describe::{Describer, constant_members};
 pub use hosts::{host_in, on_host_report};
 pub use key_formats::fuzz_key_pair;
 pub use key_pairs::key_pair_name;
 pub use launch_request::{RunRequest, resolve_image_id};
 pub use lifecycle::reboot;
+#[cfg(test)]
+pub use record::InstanceDetails;
 pub use record::{CONDITION_KEYS, target};
 pub use reports::on_report;
 
@@ -34,6 +37,9 @@ use crate::errors::unsupported;
 use crate::operation::entry;
 use breakwater_metrics::{Batcher, MetricSender};
 use std::sync::Arc;
+
+/// The type of an instance whose request names none.
+pub const DEFAULT_TYPE: &str = "m1.small";
 
 pub const OPERATIONS: Operations = &[
     entry::<launch::RunInstances>().refuses(launch_request::REFUSED, unsupported).ignores(launch_request::IGNORED),

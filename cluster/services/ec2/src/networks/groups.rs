@@ -2,7 +2,7 @@
 
 use super::{VPC_KEY, default_vpc, excerpt, first, found_target, given, permissions, quotas, select, tag_list};
 use crate::errors::{dependency_violation, invalid_value, missing};
-use crate::filters::FilterPaths;
+use crate::filters::FILTERS_ONLY;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, entry};
 use crate::store::Store;
@@ -41,6 +41,10 @@ fn all_traffic(is_egress: bool, peer: Peer) -> Rule {
 }
 
 /// A new group allows all outgoing IPv4 traffic.
+pub fn default_rule() -> Rule {
+    all_traffic(true, Peer::Cidr(Ipv4Net::default().into()))
+}
+
 fn new(store: &Store<'_>, vpc_id: &str, name: &str, description: &str) -> SecurityGroup {
     SecurityGroup {
         id: kinds::SECURITY_GROUP.new_id(),
@@ -48,7 +52,7 @@ fn new(store: &Store<'_>, vpc_id: &str, name: &str, description: &str) -> Securi
         vpc_id: vpc_id.to_owned(),
         name: name.to_owned(),
         description: description.to_owned(),
-        rules: vec![all_traffic(true, Peer::Cidr(Ipv4Net::default().into()))],
+        rules: vec![default_rule()],
     }
 }
 
@@ -217,7 +221,7 @@ impl Ec2Operation for DeleteSecurityGroup {
     }
 }
 
-fn describe(store: &Store<'_>, group: &SecurityGroup) -> Result<Value, AwsError> {
+pub fn describe(store: &Store<'_>, group: &SecurityGroup) -> Result<Value, AwsError> {
     let direction = |is_egress: bool| {
         permissions::describe(&group.account, group.rules.iter().filter(|rule| rule.is_egress == is_egress))
     };
@@ -241,29 +245,18 @@ pub struct DescribeRequest {
     group_names: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("description", "Description"),
-    ("egress.ip-permission.cidr", "IpPermissionsEgress.IpRanges.CidrIp"),
-    ("egress.ip-permission.from-port", "IpPermissionsEgress.FromPort"),
-    ("egress.ip-permission.group-id", "IpPermissionsEgress.UserIdGroupPairs.GroupId"),
-    ("egress.ip-permission.ipv6-cidr", "IpPermissionsEgress.Ipv6Ranges.CidrIpv6"),
-    ("egress.ip-permission.prefix-list-id", "IpPermissionsEgress.PrefixListIds.PrefixListId"),
-    ("egress.ip-permission.protocol", "IpPermissionsEgress.IpProtocol"),
-    ("egress.ip-permission.to-port", "IpPermissionsEgress.ToPort"),
-    ("egress.ip-permission.user-id", "IpPermissionsEgress.UserIdGroupPairs.UserId"),
-    ("group-id", "GroupId"),
-    ("group-name", "GroupName"),
-    ("ip-permission.cidr", "IpPermissions.IpRanges.CidrIp"),
-    ("ip-permission.from-port", "IpPermissions.FromPort"),
-    ("ip-permission.group-id", "IpPermissions.UserIdGroupPairs.GroupId"),
-    ("ip-permission.ipv6-cidr", "IpPermissions.Ipv6Ranges.CidrIpv6"),
-    ("ip-permission.prefix-list-id", "IpPermissions.PrefixListIds.PrefixListId"),
-    ("ip-permission.protocol", "IpPermissions.IpProtocol"),
-    ("ip-permission.to-port", "IpPermissions.ToPort"),
-    ("ip-permission.user-id", "IpPermissions.UserIdGroupPairs.UserId"),
-    ("owner-id", "OwnerId"),
-    ("vpc-id", "VpcId"),
-];
+/// The names of the groups that rules refer to. Filters match them, although responses don't have them.
+fn peer_names(store: &Store<'_>, group: &SecurityGroup) -> Result<Value, AwsError> {
+    let mut names = [Vec::new(), Vec::new()];
+    for rule in &group.rules {
+        if let Peer::Group(id) = &rule.peer {
+            let peer = store.find::<SecurityGroup>(id)?.map(|peer| json!({"GroupName": peer.name}));
+            names[usize::from(rule.is_egress)].extend(peer);
+        }
+    }
+    let [ingress, egress] = names.map(|pairs| json!([{"UserIdGroupPairs": pairs}]));
+    Ok(json!({"IpPermissions": ingress, "IpPermissionsEgress": egress}))
+}
 
 pub struct DescribeSecurityGroups;
 
@@ -279,7 +272,15 @@ impl Ec2Operation for DescribeSecurityGroups {
                 ids.push(by_name(&store, &vpc.id, name)?.id);
             }
         }
-        op.describe("SecurityGroups", &ids, FILTERS, describe).await
+        let needs_peers = op.filters().iter().any(|filter| filter.name.ends_with("ip-permission.group-name"));
+        op.describe("SecurityGroups", &ids, |store, group| {
+            let mut description = describe(store, group)?;
+            if needs_peers {
+                description[FILTERS_ONLY] = peer_names(store, group)?;
+            }
+            Ok(description)
+        })
+        .await
     }
 }
 
@@ -303,13 +304,6 @@ impl Ec2Operation for GetSecurityGroupsForVpc {
             });
             all.push((group.id, description));
         }
-        let filters = &[
-            ("description", "Description"),
-            ("group-id", "GroupId"),
-            ("group-name", "GroupName"),
-            ("owner-id", "OwnerId"),
-            ("primary-vpc-id", "PrimaryVpcId"),
-        ];
-        op.page("SecurityGroupForVpcs", all, filters)
+        op.page("SecurityGroupForVpcs", all)
     }
 }

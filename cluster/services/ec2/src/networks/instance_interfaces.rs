@@ -65,6 +65,11 @@ fn store_with_address(
     Ok(interface)
 }
 
+/// Whether the interface gets a public address whenever its instance starts.
+pub fn has_automatic_address(store: &Store<'_>, id: &str) -> Result<bool, AwsError> {
+    Ok(store.find::<InterfaceDetails>(id)?.is_some_and(|details| details.has_automatic_address))
+}
+
 /// Stores an interface, and assigns or releases its automatic address.
 pub fn update_automatic_address(store: &mut Store<'_>, interface: NetworkInterface) -> Result<(), AwsError> {
     let instance = interface.instance_id.as_ref().map(|id| store.find::<Instance>(id)).transpose()?.flatten();

@@ -26,7 +26,7 @@ mod instance_interfaces;
 mod interfaces;
 mod internet_gateways;
 mod nat_gateways;
-mod permissions;
+pub(crate) mod permissions;
 mod public_addresses;
 mod quotas;
 mod region;
@@ -38,13 +38,15 @@ mod vpcs;
 
 pub use balancer_interfaces::{BalancerInterface, balancer_role_arn};
 pub use default_vpc::{default_subnets, initialize, is_initialized};
-pub use groups::resolve_groups;
+pub use groups::{default_rule, describe as describe_group, resolve_groups};
 pub use instance_interfaces::{
-    NewInterface, attach_interface, create_interface, describe_instance_interface, on_instance_state,
+    NewInterface, attach_interface, create_interface, describe_instance_interface, has_automatic_address,
+    on_instance_state,
 };
-pub use interfaces::set_source_dest_check;
+pub use interfaces::{describe as describe_interface, set_source_dest_check};
 pub use region::zone_id;
 pub use rules::has_rule;
+pub use subnets::describe as describe_subnet;
 
 use crate::Operations;
 use crate::context::Context;

@@ -3,6 +3,7 @@
 use super::groups::are_group_ids;
 use super::items::{INSTANCE_ITEM, INSTANCES};
 use super::{BASE, TAGGED_BY_ID, attribute, filtered, groups, is_in_use, set_attributes, tagged};
+use crate::instances::DEFAULT_TYPE;
 use breakwater_descriptions::json::{items, pluck};
 use breakwater_descriptions::stack::{
     Calls, Deletion, Drift, DynWork, Effect, Id, Lifecycle, Observed, Pending, Properties, Reaction, Read, Rules,
@@ -191,7 +192,7 @@ fn defaults(_: &Properties) -> Value {
     let mut defaults = json!({"Affinity": "default", "BlockDeviceMappings/Ebs/DeleteOnTermination": true,
         "CreditSpecification": {}, "DisableApiTermination": false, "EbsOptimized": false, "EnclaveOptions": {},
         "EnclaveOptions/Enabled": false, "HibernationOptions": {}, "InstanceInitiatedShutdownBehavior": "stop",
-        "InstanceType": "m1.small", "Ipv6AddressCount": 0, "MetadataOptions": {}, "Monitoring": false,
+        "InstanceType": DEFAULT_TYPE, "Ipv6AddressCount": 0, "MetadataOptions": {}, "Monitoring": false,
         "PropagateTagsToVolumeOnCreation": false, "SourceDestCheck": true, "Tenancy": "default", "UserData": ""});
     for (name, default) in metadata_defaults() {
         defaults[format!("MetadataOptions/{name}")] = default;

@@ -47,14 +47,14 @@ pub(super) fn check_device(store: &Store<'_>, instance: &Instance, device: &str)
 
 pub(super) fn new_attachment(
     store: &Store<'_>,
-    instance: &Instance,
+    instance_id: &str,
     device: &str,
     state: AttachmentState,
     delete_on_termination: bool,
 ) -> Attachment {
     Attachment {
         id: kinds::new_id("vol-attach"),
-        instance_id: instance.id.clone(),
+        instance_id: instance_id.to_owned(),
         device: device.to_owned(),
         state,
         delete_on_termination,
@@ -119,6 +119,11 @@ impl Ec2Operation for AttachVolume {
     async fn handle(op: &Invocation<'_>, request: &AttachRequest) -> Result<Value, AwsError> {
         let (id, device) = (required(&request.volume_id, "volume")?, required(&request.device, "device")?);
         let instance_id = required(&request.instance_id, "instance")?;
+        op.admit_early(&|store| {
+            let attachment = new_attachment(store, instance_id, device, AttachmentState::Attached, false);
+            store.put(&Volume { attachment: Some(attachment), ..store.get(id)? })
+        })
+        .await?;
         if let Some(encryption) = op.read().await?.get::<Volume>(id)?.encryption {
             encryption::authorize_use(op, &encryption).await?;
         }
@@ -142,7 +147,7 @@ impl Ec2Operation for AttachVolume {
             // A stopped instance boots from a volume under either name of its root disk.
             let is_root = disk_letters(device) == disk_letters(&instance.root_device);
             let device = if is_root { &instance.root_device } else { device };
-            let attachment = volume.attachment.insert(new_attachment(store, &instance, device, state, false));
+            let attachment = volume.attachment.insert(new_attachment(store, instance_id, device, state, false));
             let response = describe::attachment(id, attachment);
             store.put(&volume)?;
             Ok(response)

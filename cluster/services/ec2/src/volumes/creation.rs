@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 const VOLUMES_MAX: usize = 5_000;
-const DEFAULT_TYPE: &str = "gp2";
+pub const DEFAULT_TYPE: &str = "gp2";
 
 /// The member `Ebs` of a block device mapping.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -160,7 +160,7 @@ pub fn create_attached(
     check_device(store, instance, device)?;
     let mut volume = create(store, plan, &instance.host, &instance.zone)?;
     volume.attachment =
-        Some(new_attachment(store, instance, device, AttachmentState::Attached, plan.delete_on_termination));
+        Some(new_attachment(store, &instance.id, device, AttachmentState::Attached, plan.delete_on_termination));
     store.put(&volume)?;
     if device == instance.root_device {
         super::root_replacement::record_launch_state(store, instance, &plan.source)?;

@@ -2,7 +2,6 @@
 
 use super::VolumeDetails;
 use super::unreachable_hosts::reachable;
-use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation};
 use crate::store::Store;
 use crate::{ec2_operation, networks};
@@ -43,7 +42,7 @@ pub(super) fn attachment(volume_id: &str, attachment: &Attachment) -> Value {
     })
 }
 
-pub(super) fn volume(store: &Store<'_>, volume: &Volume) -> Result<Value, AwsError> {
+pub fn volume(store: &Store<'_>, volume: &Volume) -> Result<Value, AwsError> {
     let details: VolumeDetails = store.get(&volume.id)?;
     Ok(json!({
         "VolumeId": volume.id,
@@ -74,24 +73,6 @@ pub struct DescribeRequest {
     pub(super) volume_ids: Vec<String>,
 }
 
-const VOLUME_FILTERS: FilterPaths = &[
-    ("attachment.attach-time", "Attachments.AttachTime"),
-    ("attachment.delete-on-termination", "Attachments.DeleteOnTermination"),
-    ("attachment.device", "Attachments.Device"),
-    ("attachment.instance-id", "Attachments.InstanceId"),
-    ("attachment.status", "Attachments.State"),
-    ("availability-zone", "AvailabilityZone"),
-    ("availability-zone-id", "AvailabilityZoneId"),
-    ("create-time", "CreateTime"),
-    ("encrypted", "Encrypted"),
-    ("multi-attach-enabled", "MultiAttachEnabled"),
-    ("size", "Size"),
-    ("snapshot-id", "SnapshotId"),
-    ("status", "State"),
-    ("volume-id", "VolumeId"),
-    ("volume-type", "VolumeType"),
-];
-
 fn is_in_transition(volume: &Volume) -> bool {
     matches!(volume.state, VolumeState::Creating | VolumeState::Deleting)
         || volume.attachment.as_ref().is_some_and(|attachment| attachment.state != AttachmentState::Attached)
@@ -107,18 +88,9 @@ impl Ec2Operation for DescribeVolumes {
         let is_settled = |id: &String| !view.get(account, id).is_some_and(|volume| is_in_transition(&volume));
         let all_settled = || request.volume_ids.iter().all(is_settled).then_some(());
         view.mirror.until(Instant::now() + SETTLE_TIMEOUT, all_settled).await;
-        op.describe("Volumes", &request.volume_ids, VOLUME_FILTERS, volume).await
+        op.describe("Volumes", &request.volume_ids, volume).await
     }
 }
-
-const STATUS_FILTERS: FilterPaths = &[
-    ("availability-zone", "AvailabilityZone"),
-    ("event.description", "Events.Description"),
-    ("event.event-type", "Events.EventType"),
-    ("volume-status.details-name", "VolumeStatus.Details.Name"),
-    ("volume-status.details-status", "VolumeStatus.Details.Status"),
-    ("volume-status.status", "VolumeStatus.Status"),
-];
 
 pub struct DescribeVolumeStatus;
 
@@ -128,7 +100,7 @@ impl Ec2Operation for DescribeVolumeStatus {
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
         let hosts = op.read().await?.all::<Volume>()?.into_iter().map(|volume| volume.host).collect();
         let reachable = reachable(op.ctx, hosts).await;
-        op.describe("VolumeStatuses", &request.volume_ids, STATUS_FILTERS, |store, volume: &Volume| {
+        op.describe("VolumeStatuses", &request.volume_ids, |store, volume: &Volume| {
             let (status, io_enabled) = match volume.state {
                 VolumeState::Creating | VolumeState::Deleting => ("insufficient-data", "insufficient-data"),
                 VolumeState::Ready if reachable.contains(&volume.host) => ("ok", "passed"),

@@ -96,7 +96,7 @@ async fn call_kms<R: DeserializeOwned>(op: &Invocation<'_>, name: &'static str, 
 pub async fn authorize_use(op: &Invocation<'_>, encryption: &Encryption) -> Result<(), AwsError> {
     let account = &op.call.scope.account;
     let key = usable_key(op.ctx, account, &encryption.kms_key_arn, op.call.deadline).await?;
-    if is_managed(&key, account) {
+    if is_managed(&key, account) || op.is_dry_run() {
         return Ok(());
     }
     let input = json!({
@@ -115,7 +115,9 @@ async fn generate(op: &Invocation<'_>, key: &Key, resource_id: &str) -> Result<E
     }
 
     let context = context(resource_id);
-    let wrapped_key = if is_managed(key, &op.call.scope.account) {
+    let wrapped_key = if op.is_dry_run() {
+        Vec::new()
+    } else if is_managed(key, &op.call.scope.account) {
         op.ctx.parts.keys.data_key(key, DATA_KEY_BYTES as u32, &context, op.call.deadline).await?.1
     } else {
         let input = json!({"KeyId": key.arn, "NumberOfBytes": DATA_KEY_BYTES, "EncryptionContext": context.0});

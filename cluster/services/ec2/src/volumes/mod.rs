@@ -12,8 +12,9 @@ mod root_replacement;
 pub mod unreachable_hosts;
 
 pub use attachments::{disk_letters, on_instance_state};
-pub use creation::{EbsMapping, VolumePlan, create_attached, plan, would_encrypt};
+pub use creation::{DEFAULT_TYPE, EbsMapping, VolumePlan, create_attached, plan, would_encrypt};
 pub use deletion::resume_deletion;
+pub use describe::volume as describe_volume;
 pub use reports::on_request;
 
 use crate::Operations;

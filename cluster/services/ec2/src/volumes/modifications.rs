@@ -4,7 +4,6 @@ use super::describe::DescribeRequest;
 use super::performance::{Performance, VolumeType};
 use super::{CONDITION_KEYS, VolumeDetails, check_usable, refuse_multi_attach, required};
 use crate::errors::invalid_value;
-use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
 use crate::{ec2_operation, kinds};
@@ -106,13 +105,8 @@ impl Ec2Operation for ModifyVolume {
     async fn handle(op: &Invocation<'_>, request: &ModifyRequest) -> Result<Value, AwsError> {
         let id = required(&request.volume_id, "volume")?;
         refuse_multi_attach(request.multi_attach_enabled)?;
-        op.transact(|store| {
+        let modify = |store: &mut Store<'_>| {
             let (volume, details): (Volume, VolumeDetails) = (store.get(id)?, store.get(id)?);
-            check_usable(store, &volume)?;
-            if details.last_modification.as_ref().is_some_and(|last| last.ended_unix_ms.is_none()) {
-                let message = format!("Volume {id} cannot be modified in modification state MODIFYING");
-                return Err(AwsError::client("IncorrectModificationState", message));
-            }
             let (target_gib, target) = request.apply_to(volume.size_gib, details.performance)?;
             let modification = Modification {
                 original_gib: volume.size_gib,
@@ -127,21 +121,20 @@ impl Ec2Operation for ModifyVolume {
             store.put(&VolumeDetails { performance: target, last_modification: Some(modification), ..details })?;
             store.put(&Volume { size_gib: target_gib, ..volume })?;
             Ok(response)
+        };
+        op.admit_early(&|store| modify(store).map(drop)).await?;
+        op.transact(|store| {
+            let (volume, details): (Volume, VolumeDetails) = (store.get(id)?, store.get(id)?);
+            check_usable(store, &volume)?;
+            if details.last_modification.as_ref().is_some_and(|last| last.ended_unix_ms.is_none()) {
+                let message = format!("Volume {id} cannot be modified in modification state MODIFYING");
+                return Err(AwsError::client("IncorrectModificationState", message));
+            }
+            modify(store)
         })
         .await
     }
 }
-
-const FILTERS: FilterPaths = &[
-    ("modification-state", "ModificationState"),
-    ("original-iops", "OriginalIops"),
-    ("original-size", "OriginalSize"),
-    ("original-volume-type", "OriginalVolumeType"),
-    ("target-iops", "TargetIops"),
-    ("target-size", "TargetSize"),
-    ("target-volume-type", "TargetVolumeType"),
-    ("volume-id", "VolumeId"),
-];
 
 pub struct DescribeVolumesModifications;
 
@@ -159,6 +152,6 @@ impl Ec2Operation for DescribeVolumesModifications {
         }
         let selected = store.all::<VolumeDetails>()?.into_iter().filter(|one| ids.is_empty() || ids.contains(&one.id));
         let described = selected.filter_map(|one| Some((one.id.clone(), one.last_modification?.describe(&one.id))));
-        op.page("VolumesModifications", described.collect(), FILTERS)
+        op.page("VolumesModifications", described.collect())
     }
 }

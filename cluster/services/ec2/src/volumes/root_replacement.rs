@@ -6,7 +6,6 @@
 use super::attachments::new_attachment;
 use super::{CONDITION_KEYS, EbsMapping, attached_to, creation, deletion, mapping_of, required};
 use crate::errors::{invalid_combination, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
@@ -109,7 +108,7 @@ pub(super) fn on_created(store: &mut Store<'_>, mut volume: Volume) -> Result<()
     if let Some(attachment) = &mut previous.attachment {
         attachment.state = AttachmentState::Detaching { is_forced: false };
         let (device, is_deleted) = (&instance.root_device, attachment.delete_on_termination);
-        volume.attachment = Some(new_attachment(store, &instance, device, AttachmentState::Attached, is_deleted));
+        volume.attachment = Some(new_attachment(store, &instance.id, device, AttachmentState::Attached, is_deleted));
     }
     instance.generation += 1;
     instance.is_forced = false;
@@ -258,6 +257,12 @@ impl Ec2Operation for CreateReplaceRootVolumeTask {
         let root = request.replaceable(&store)?.1;
         let mapping = request.mapping(&store, &root)?;
         request.check_deletion(&store, &root)?;
+        if let Some(image_id) = &request.image_id {
+            let swap = |store: &mut Store<'_>| {
+                store.put(&Instance { image_id: image_id.clone(), ..store.get(&request.instance_id)? })
+            };
+            op.admit_early(&swap).await?;
+        }
         let plan = creation::plan(op, &mapping, VolumeSource::BaseImage).await?;
         op.transact(|store| {
             let (instance, root) = request.replaceable(store)?;
@@ -289,14 +294,12 @@ pub struct DescribeRequest {
     replace_root_volume_task_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[("instance-id", "InstanceId")];
-
 pub struct DescribeReplaceRootVolumeTasks;
 
 impl Ec2Operation for DescribeReplaceRootVolumeTasks {
     ec2_operation!(DescribeReplaceRootVolumeTasks, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("ReplaceRootVolumeTasks", &request.replace_root_volume_task_ids, FILTERS, describe).await
+        op.describe("ReplaceRootVolumeTasks", &request.replace_root_volume_task_ids, describe).await
     }
 }

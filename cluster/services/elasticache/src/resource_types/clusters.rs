@@ -25,7 +25,7 @@ const MODIFIABLE: [&str; 8] = [
     "TransitEncryptionEnabled",
 ];
 
-fn defaults(properties: &Properties) -> Value {
+pub fn defaults(properties: &Properties) -> Value {
     let is_memcached = properties.get("Engine").is_some_and(|engine| engine == "memcached");
     let shards = properties.get("NumNodeGroups").and_then(text);
     let has_shards = shards.is_some_and(|count| count != "1") || list(properties, "NodeGroupConfiguration").len() > 1;
@@ -183,6 +183,8 @@ const REPLICATION_GROUP_STACK: StackType = StackType {
 
 const REPLICATION_GROUP_ITEM: ConfigType = ConfigType {
     links: &[link("Contains CacheCluster", "AWS::ElastiCache::CacheCluster", "/MemberClusters/*")],
+    denial: Some(breakwater_aws::AwsError::access_denied),
+    propose: Some(super::proposals::group),
     ..ConfigType::DEFAULT
 };
 
@@ -263,6 +265,8 @@ const CLUSTER_ITEM: ConfigType = ConfigType {
         link("Is contained in ReplicationGroup", "AWS::ElastiCache::ReplicationGroup", "/ReplicationGroupId"),
         link("Is associated with SecurityGroup", "AWS::EC2::SecurityGroup", "/SecurityGroups/*/SecurityGroupId"),
     ],
+    denial: Some(breakwater_aws::AwsError::access_denied),
+    propose: Some(super::proposals::cluster),
     ..ConfigType::DEFAULT
 };
 

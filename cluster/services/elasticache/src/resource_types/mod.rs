@@ -2,6 +2,7 @@
 
 mod clusters;
 mod groups;
+mod proposals;
 mod users;
 
 use breakwater_descriptions::{ResourceType, ServiceDescription, Tagging};

@@ -144,6 +144,7 @@ pub const USER_ITEM: ConfigType = ConfigType {
         .named("/GroupName"),
     ],
     adjust: mark_unused_credentials,
+    propose: Some(crate::proposals::user),
     ..ConfigType::DEFAULT
 };
 

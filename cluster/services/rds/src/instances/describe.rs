@@ -39,13 +39,8 @@ impl Context {
     }
 }
 
-fn describe(
-    ctx: &Context,
-    scope: &Scope,
-    instance: &InstanceRecord,
-    database: Option<&DatabaseRecord>,
-    related: &RelatedRecords,
-) -> Value {
+/// The part of the description that needs no other records.
+pub fn describe_settings(scope: &Scope, instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> Value {
     let version = database.map_or("", |database| database.version.as_str());
     let (major, status) = (major_version(version), status(instance, database));
     let parameter_group = match instance.parameter_group.as_str() {
@@ -53,8 +48,6 @@ fn describe(
         name => name.to_owned(),
     };
     let apply_status = if instance.has_pending_parameters { "pending-reboot" } else { "in-sync" };
-    let replicas = related.instances.iter().filter(|other| other.is_replica_of(&instance.name) && !other.is_deleted);
-    let external = database.iter().flat_map(|database| &database.external_replicas).map(|replica| &replica.arn);
     let groups = instance.security_groups.iter().map(|id| json!({"VpcSecurityGroupId": id, "Status": "active"}));
     let mut description = json!({
         "DBInstanceIdentifier": instance.name,
@@ -90,12 +83,26 @@ fn describe(
         "MonitoringInterval": 0,
         "CustomerOwnedIpEnabled": false,
         "NetworkType": "IPV4",
-        "ReadReplicaDBInstanceIdentifiers": replicas.map(|replica| &replica.name).chain(external).collect::<Vec<_>>(),
         "TagList": API.describe_tags(&instance.tags),
     });
     for (member, value) in &instance.details {
         description[member] = serde_json::from_str(value).unwrap_or_default();
     }
+    description
+}
+
+fn describe(
+    ctx: &Context,
+    scope: &Scope,
+    instance: &InstanceRecord,
+    database: Option<&DatabaseRecord>,
+    related: &RelatedRecords,
+) -> Value {
+    let mut description = describe_settings(scope, instance, database);
+    let replicas = related.instances.iter().filter(|other| other.is_replica_of(&instance.name) && !other.is_deleted);
+    let external = database.iter().flat_map(|database| &database.external_replicas).map(|replica| replica.arn.as_str());
+    description["ReadReplicaDBInstanceIdentifiers"] =
+        replicas.map(|replica| replica.name.as_str()).chain(external).collect();
     if let Some(archive) = related.archives.get(&instance.id).filter(|_| instance.backup_days > 0) {
         description["LatestRestorableTime"] = seconds(archive.until_unix_ms);
     }
@@ -128,7 +135,7 @@ fn describe(
         let Some(zone) = node.and_then(|node| ctx.hosts.zone_of(node)) else { continue };
         description[member] = zones::aws_name(&scope.region, &zone).into();
     }
-    if status != "creating" {
+    if status(instance, Some(database)) != "creating" {
         let endpoint = ctx.addresses.advertised(database);
         let (address, port) = (endpoint.ip(), endpoint.port());
         description["Endpoint"] = json!({"Address": address, "Port": port, "HostedZoneId": HOSTED_ZONE});

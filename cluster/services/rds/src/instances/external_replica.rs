@@ -2,6 +2,7 @@
 
 use super::create::NewInstance;
 use super::external_source::SourceDescription;
+use crate::admission::AFTER_REPLICA;
 use crate::arns;
 use crate::encryption::NewEncryption;
 use crate::events::Event;
@@ -70,7 +71,7 @@ impl Context {
             external_source: Some(external),
             ..empty
         };
-        self.create_instance(call, (instance, database), encryption, &[]).await
+        self.create_instance(call, (instance, database), encryption, &[], AFTER_REPLICA).await
     }
 
     /// Whether a database of this region replicates that source of the region `from`.

@@ -4,7 +4,8 @@ use super::conditions::{MANAGES_PASSWORD, PUBLIC};
 use super::options::{CREATE_SECRET, InstanceOptions, set_key};
 use super::replicas::check_standby_support;
 use super::resize::resize;
-use super::{pending, status};
+use super::{BothRecords, Instance, pending, status};
+use crate::admission::{self, refusal_or};
 use crate::encryption::key_name;
 use crate::hosts::major_version;
 use crate::passwords::verifier;
@@ -159,6 +160,52 @@ impl Context {
     }
 }
 
+async fn plan(
+    ctx: &Context,
+    call: &Call,
+    request: &ModifyRequest,
+    (mut stored_instance, mut stored_database): BothRecords,
+) -> Result<Change<Value>, AwsError> {
+    let (instance, database) = (&mut stored_instance.record, &mut stored_database.record);
+    request.check(ctx, instance, database)?;
+    let database_before = database.clone();
+    let (before, mut request) = (instance.clone(), request.clone());
+    pending::schedule(ctx, &mut request.options, instance, request.apply_immediately);
+    // The request may now include changes that were pending.
+    request.check(ctx, instance, database)?;
+    let options = &request.options;
+    if let Some(name) = request.new_name() {
+        instance.name = validation::name("NewDBInstanceIdentifier", name)?;
+    }
+    ctx.change_port(database, request.port)?;
+    let mut ops = request.update_password(ctx, call, instance, database).await?;
+    ops.extend(ctx.change_version(call, &instance.name, database, request.engine_version.as_deref()).await?);
+    if let Some(multi_az) = options.multi_az {
+        ctx.set_multi_az(database, multi_az).await?;
+    }
+    options.apply(ctx, call, instance, &database.version).await?;
+    database.iam_auth_enabled = options.iam_auth.unwrap_or(database.iam_auth_enabled);
+    if options.parameter_group.is_some() || options.subnet_group.is_some() {
+        database.settings = ctx.settings_of(call, instance).await?;
+    }
+    if instance.is_resized_from(&before) && ctx.formats.active() >= RECOVERY {
+        let group = ctx.group_values(call, instance).await?;
+        resize(&before, instance, database, group);
+    }
+    let is_archived = instance.backup_days > 0 && instance.source.is_none();
+    if is_archived && !database.is_archived {
+        ops.extend(first_backup(ctx, call, instance, database).await?);
+    }
+    database.is_archived = is_archived;
+    ctx.admit_instance(call, Some((&before, &database_before)), (instance, database), &[]).await?;
+    let mut change = match instance.name == before.name {
+        true => ctx.instance_change(call, &stored_instance, &stored_database).await?,
+        false => ctx.rename_change(call, (stored_instance, stored_database), &before.name).await?,
+    };
+    change.ops.extend(ops);
+    Ok(change)
+}
+
 pub struct ModifyDBInstance;
 
 impl ResourceOperation for ModifyDBInstance {
@@ -185,43 +232,15 @@ impl ResourceOperation for ModifyDBInstance {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
         request.options.check()?;
         ctx.commit(call, || async {
-            let (mut stored_instance, mut stored_database) = ctx.instance(call, &request.name).await?.repairable()?;
-            let (instance, database) = (&mut stored_instance.record, &mut stored_database.record);
-            request.check(ctx, instance, database)?;
-            let (before, mut request) = (instance.clone(), request.clone());
-            pending::schedule(ctx, &mut request.options, instance, request.apply_immediately);
-            // The request may now include changes that were pending.
-            request.check(ctx, instance, database)?;
-            let options = &request.options;
-            if let Some(name) = request.new_name() {
-                instance.name = validation::name("NewDBInstanceIdentifier", name)?;
+            match ctx.instance(call, &request.name).await?.repairable() {
+                Ok(records) => plan(ctx, call, &request, records).await,
+                Err(error) if admission::rules(call).await?.is_some() => {
+                    let Instance { instance, database } = ctx.instance(call, &request.name).await?;
+                    let Some(database) = database else { return Err(error) };
+                    Err(refusal_or(plan(ctx, call, &request, (instance, database)).await, error))
+                }
+                Err(error) => Err(error),
             }
-            ctx.change_port(database, request.port)?;
-            let mut ops = request.update_password(ctx, call, instance, database).await?;
-            ops.extend(ctx.change_version(call, &instance.name, database, request.engine_version.as_deref()).await?);
-            if let Some(multi_az) = options.multi_az {
-                ctx.set_multi_az(database, multi_az).await?;
-            }
-            options.apply(ctx, call, instance, &database.version).await?;
-            database.iam_auth_enabled = options.iam_auth.unwrap_or(database.iam_auth_enabled);
-            if options.parameter_group.is_some() || options.subnet_group.is_some() {
-                database.settings = ctx.settings_of(call, instance).await?;
-            }
-            if instance.is_resized_from(&before) && ctx.formats.active() >= RECOVERY {
-                let group = ctx.group_values(call, instance).await?;
-                resize(&before, instance, database, group);
-            }
-            let is_archived = instance.backup_days > 0 && instance.source.is_none();
-            if is_archived && !database.is_archived {
-                ops.extend(first_backup(ctx, call, instance, database).await?);
-            }
-            database.is_archived = is_archived;
-            let mut change = match instance.name == before.name {
-                true => ctx.instance_change(call, &stored_instance, &stored_database).await?,
-                false => ctx.rename_change(call, (stored_instance, stored_database), &before.name).await?,
-            };
-            change.ops.extend(ops);
-            Ok(change)
         })
         .await
     }

@@ -17,7 +17,7 @@ pub const CREATE_SECRET: &str = "secretsmanager:CreateSecret";
 pub struct InstanceOptions {
     pub allocated_storage: Option<u32>,
     auto_minor_version_upgrade: Option<bool>,
-    backup_retention_period: Option<u32>,
+    pub backup_retention_period: Option<u32>,
     backup_target: Option<String>,
     #[serde(rename = "DBInstanceClass")]
     pub class: Option<String>,

@@ -2,6 +2,7 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::admission::AFTER_REPLICA;
 use crate::arns;
 use crate::encryption::{NewEncryption, key_name};
 use crate::hosts::major_version;
@@ -175,7 +176,7 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
             iam_auth_enabled: options.iam_auth.unwrap_or(source_database.iam_auth_enabled),
             ..empty
         };
-        ctx.create_instance(call, (instance, database), encryption, &[]).await
+        ctx.create_instance(call, (instance, database), encryption, &[], AFTER_REPLICA).await
     }
 }
 
@@ -204,12 +205,14 @@ impl ResourceOperation for PromoteReadReplica {
             if instance.record.source.is_none() {
                 return Err(invalid_state(format!("DB Instance {} is not a read replica.", instance.record.name)));
             }
+            let before = (instance.record.clone(), database.record.clone());
             instance.record.backup_days = request.backup_retention_period.unwrap_or(1);
             ctx.fail_over_if_down(&mut database.record).await;
             promote(&mut instance.record, &mut database.record);
             if let Some(window) = &request.preferred_backup_window {
                 instance.record.backup_window.clone_from(window);
             }
+            ctx.admit_instance(call, Some((&before.0, &before.1)), (&instance.record, &database.record), &[]).await?;
             let mut change = ctx.instance_change(call, &instance, &database).await?;
             if database.record.is_archived {
                 change.ops.extend(first_backup(ctx, call, &instance.record, &database.record).await?);

@@ -2,11 +2,12 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::admission::{self, after_restore, refusal_or};
 use crate::arns;
 use crate::encryption::NewEncryption;
 use crate::hosts::major_version;
 use crate::prelude::*;
-use crate::snapshots::{SnapshotRecord, base_snapshot};
+use crate::snapshots::{SnapshotRecord, base_snapshot, new_snapshot};
 use breakwater_sql_contract::{ArchiveRecord, Encryption, NodeRequest, NodeResponse, Restore, RestoreLog, archive_key};
 use breakwater_types::rfc3339;
 
@@ -27,6 +28,27 @@ pub const TO_TIME_REFUSED: &[&str] = &[
 ];
 pub const IGNORED: &[&str] = &["AdditionalStorageVolumes", "DBName", "Engine", "TagSpecifications"];
 
+async fn plan(
+    ctx: &Context,
+    call: &Call,
+    (name, new): (&str, &NewInstance),
+    snapshot: SnapshotRecord,
+    log: Option<RestoreLog>,
+) -> Result<(InstanceRecord, DatabaseRecord), AwsError> {
+    let mut instance = InstanceRecord {
+        class: snapshot.class,
+        storage_gb: snapshot.storage_gb,
+        storage_type: snapshot.storage_type,
+        parameter_group: snapshot.parameter_group,
+        kms_key: snapshot.kms_key,
+        ..InstanceRecord::new(name, ctx.clock.unix_ms())
+    };
+    // Every minor version can read the backup's files.
+    let empty = new.plan(ctx, call, &mut instance, Some(major_version(&snapshot.version)), snapshot.master).await?;
+    let restore = Some(Restore { backup: snapshot.backup, log });
+    Ok((instance, DatabaseRecord { database: snapshot.database, restore, ..empty }))
+}
+
 async fn create(
     ctx: &Context,
     call: &Call,
@@ -40,18 +62,24 @@ async fn create(
         }
         None => None,
     };
-    let mut instance = InstanceRecord {
-        class: snapshot.class,
-        storage_gb: snapshot.storage_gb,
-        storage_type: snapshot.storage_type,
-        parameter_group: snapshot.parameter_group,
-        ..InstanceRecord::new(name, ctx.clock.unix_ms())
-    };
-    // Every minor version can read the backup's files.
-    let empty = new.plan(ctx, call, &mut instance, Some(major_version(&snapshot.version)), snapshot.master).await?;
-    let restore = Some(Restore { backup: snapshot.backup, log });
-    let database = DatabaseRecord { database: snapshot.database, restore, ..empty };
-    ctx.create_instance(call, (instance, database), encryption, &[]).await
+    let records = plan(ctx, call, (name, new), snapshot, log).await?;
+    ctx.create_instance(call, records, encryption, &[], after_restore(new.options.backup_retention_period.is_some()))
+        .await
+}
+
+/// Checks a restore from a backup that isn't available against the enforced rules.
+async fn admit(
+    ctx: &Context,
+    call: &Call,
+    (name, new): (&str, &NewInstance),
+    snapshot: SnapshotRecord,
+) -> Result<(), AwsError> {
+    if admission::rules(call).await?.is_none() {
+        return Ok(());
+    }
+    let (instance, database) = plan(ctx, call, (name, new), snapshot, None).await?;
+    let deferred = after_restore(new.options.backup_retention_period.is_some());
+    ctx.admit_instance(call, None, (&instance, &database), deferred).await
 }
 
 #[derive(Deserialize)]
@@ -88,8 +116,15 @@ impl ResourceOperation for RestoreDBInstanceFromDBSnapshot {
         ctx.authorize_source::<SnapshotRecord>(call, source, &request.new.tags, &conditions).await?;
         validation::name("DBInstanceIdentifier", &request.name)?;
         request.new.options.check_copy()?;
-        let (snapshot, backup) = ctx.available_snapshot(call, &request.snapshot).await?;
-        create(ctx, call, (&request.name, &request.new), (snapshot, backup.record.encryption), None).await
+        let target = (request.name.as_str(), &request.new);
+        match ctx.available_snapshot(call, &request.snapshot).await {
+            Ok((snapshot, backup)) => create(ctx, call, target, (snapshot, backup.record.encryption), None).await,
+            Err(error) if error.code == "InvalidDBSnapshotState" => {
+                let snapshot = ctx.visible_snapshot(call, &request.snapshot).await?;
+                Err(refusal_or(admit(ctx, call, target, snapshot).await, error))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -126,6 +161,41 @@ async fn flush_archive(ctx: &Context, call: &Call, database: &DatabaseRecord) ->
     archive.ok_or_else(|| invalid_state("No transaction log of the instance has been archived yet."))
 }
 
+/// Returns the backup that a restore to this time starts from, and the log that it replays. None is the latest time.
+async fn restore_point(
+    ctx: &Context,
+    call: &Call,
+    (instance, database): (&InstanceRecord, &DatabaseRecord),
+    requested_unix_ms: Option<i64>,
+) -> Result<(SnapshotRecord, RestoreLog), AwsError> {
+    if instance.backup_days == 0 {
+        let message = format!("Automated backups are not enabled for the DB instance {}.", instance.name);
+        return Err(AwsError::client("PointInTimeRestoreNotEnabled", message));
+    }
+    let archive = flush_archive(ctx, call, database).await?;
+    let backups = ctx.backups(call).await?;
+    let snapshots: Vec<SnapshotRecord> = ctx.all(call).await?;
+    let base_at = |unix_ms| base_snapshot(&snapshots, &backups, &database.id, unix_ms);
+    // A gap in the archived WAL limits how far a backup can be rolled forward.
+    let reach = |base: Option<&SnapshotRecord>| {
+        base.and_then(|base| backups.get(&base.backup)?.wal_end.as_ref()).unwrap_or(&archive)
+    };
+    let latest_unix_ms = reach(base_at(archive.until_unix_ms)).until_unix_ms;
+    let until_unix_ms = requested_unix_ms.unwrap_or(latest_unix_ms);
+    let refusal = |reason: &str| invalid_parameter(format!("The specified instance cannot be restored to {reason}."));
+    if until_unix_ms > latest_unix_ms {
+        return Err(refusal(&format!("a time later than {}", rfc3339(latest_unix_ms.div_euclid(1_000)))));
+    }
+    let base = base_at(until_unix_ms).ok_or_else(|| refusal("a time before its first backup completed"))?;
+    let end = reach(Some(base));
+    if until_unix_ms > end.until_unix_ms {
+        let gap = rfc3339(end.until_unix_ms.div_euclid(1_000));
+        return Err(refusal(&format!("that time: its log is missing from {gap} until its next backup")));
+    }
+    let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: end.position };
+    Ok((base.clone(), log))
+}
+
 pub struct RestoreDBInstanceToPointInTime;
 
 impl ResourceOperation for RestoreDBInstanceToPointInTime {
@@ -154,32 +224,14 @@ impl ResourceOperation for RestoreDBInstanceToPointInTime {
         let (instance, Some(Versioned { record: database, .. })) = (source.instance.record, source.database) else {
             return Err(invalid_state("The source is being deleted."));
         };
-        if instance.backup_days == 0 {
-            let message = format!("Automated backups are not enabled for the DB instance {}.", instance.name);
-            return Err(AwsError::client("PointInTimeRestoreNotEnabled", message));
-        }
-        let archive = flush_archive(ctx, call, &database).await?;
-        let backups = ctx.backups(call).await?;
-        let snapshots: Vec<SnapshotRecord> = ctx.all(call).await?;
-        let base_at = |unix_ms| base_snapshot(&snapshots, &backups, &database.id, unix_ms);
-        // A gap in the archived WAL limits how far a backup can be rolled forward.
-        let reach = |base: Option<&SnapshotRecord>| {
-            base.and_then(|base| backups.get(&base.backup)?.wal_end.as_ref()).unwrap_or(&archive)
+        let target = (request.name.as_str(), &request.new);
+        let (base, log) = match restore_point(ctx, call, (&instance, &database), requested_unix_ms).await {
+            Ok(point) => point,
+            Err(error) => {
+                let (current, _) = new_snapshot(&call.scope, String::new(), 0, &instance, &database);
+                return Err(refusal_or(admit(ctx, call, target, current).await, error));
+            }
         };
-        let latest_unix_ms = reach(base_at(archive.until_unix_ms)).until_unix_ms;
-        let until_unix_ms = requested_unix_ms.unwrap_or(latest_unix_ms);
-        let refusal =
-            |reason: &str| invalid_parameter(format!("The specified instance cannot be restored to {reason}."));
-        if until_unix_ms > latest_unix_ms {
-            return Err(refusal(&format!("a time later than {}", rfc3339(latest_unix_ms.div_euclid(1_000)))));
-        }
-        let base = base_at(until_unix_ms).ok_or_else(|| refusal("a time before its first backup completed"))?;
-        let end = reach(Some(base));
-        if until_unix_ms > end.until_unix_ms {
-            let gap = rfc3339(end.until_unix_ms.div_euclid(1_000));
-            return Err(refusal(&format!("that time: its log is missing from {gap} until its next backup")));
-        }
-        let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: end.position };
         // Only the data is restored. The configuration is the source's current one.
         let snapshot = SnapshotRecord {
             class: instance.class,
@@ -187,8 +239,8 @@ impl ResourceOperation for RestoreDBInstanceToPointInTime {
             storage_type: instance.storage_type,
             parameter_group: instance.parameter_group,
             master: database.master.clone(),
-            ..base.clone()
+            ..base
         };
-        create(ctx, call, (&request.name, &request.new), (snapshot, database.encryption), Some(log)).await
+        create(ctx, call, target, (snapshot, database.encryption), Some(log)).await
     }
 }

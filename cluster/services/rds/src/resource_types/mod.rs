@@ -2,6 +2,7 @@
 
 mod groups;
 mod instances;
+mod proposal;
 mod snapshots;
 
 use breakwater_descriptions::{ResourceType, ServiceDescription};

@@ -1,6 +1,7 @@
 //! CopyDBSnapshot. A copy with another KMS key gets a backup of its own, which a task writes.
 
 use super::{SnapshotRecord, new_backup_id};
+use crate::admission::admit_snapshot;
 use crate::arns;
 use crate::encryption::key_name;
 use crate::prelude::*;
@@ -87,6 +88,7 @@ impl ResourceOperation for CopyDBSnapshot {
                     (own, ops)
                 }
             };
+            admit_snapshot(call, None, &copy, &[]).await?;
             let response = json!({"DBSnapshot": copy.describe(&call.scope, Some(&own_backup))});
             let compares = vec![backup.unchanged(), Compare::Absent(key.clone())];
             // The source's backup is always written, so that a concurrent garbage collection of it fails.

@@ -2,6 +2,7 @@
 //! new data key, so no key leaves its region.
 
 use super::{SnapshotRecord, invalid_snapshot_state, new_backup_id, snapshot_ops};
+use crate::admission::admit_snapshot;
 use crate::peers::PeerRequest;
 use crate::prelude::*;
 use crate::tasks::deadline;
@@ -120,6 +121,7 @@ impl Context {
             copy.tags.clear();
         }
         API.add_tags(&mut copy.tags, tags)?;
+        admit_snapshot(call, None, &copy, &[]).await?;
         let backup = BackupRecord {
             id: copy.backup.clone(),
             database: String::new(),

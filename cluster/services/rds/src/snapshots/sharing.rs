@@ -1,6 +1,7 @@
 //! Sharing manual snapshots with other accounts: the attribute `restore`, and what those accounts see.
 
 use super::{DescribeRequest, SnapshotRecord, invalid_snapshot_state};
+use crate::admission::admit_snapshot;
 use crate::arns;
 use crate::prelude::*;
 use breakwater_build::boxed;
@@ -40,7 +41,7 @@ impl SnapshotRecord {
         }
     }
 
-    pub(super) fn attributes_response(&self) -> Value {
+    pub fn attributes_response(&self) -> Value {
         json!({"DBSnapshotAttributesResult": {
             "DBSnapshotIdentifier": self.name,
             "DBSnapshotAttributes": [{"AttributeName": ATTRIBUTE, "AttributeValues": self.shared_with}],
@@ -51,7 +52,7 @@ impl SnapshotRecord {
 impl Context {
     /// Returns a snapshot of the caller's, or one of this Region that is shared with the caller.
     #[boxed]
-    pub(super) async fn visible_snapshot(&self, call: &Call, name: &str) -> Result<SnapshotRecord, AwsError> {
+    pub async fn visible_snapshot(&self, call: &Call, name: &str) -> Result<SnapshotRecord, AwsError> {
         let Some((owner, own_name)) = arns::foreign(call, SNAPSHOT, name) else {
             return Ok(self.get::<SnapshotRecord>(call, name).await?.record);
         };
@@ -167,12 +168,14 @@ impl ResourceOperation for ModifyDBSnapshotAttribute {
         }
         ctx.commit(call, || async {
             let mut stored = ctx.get::<SnapshotRecord>(call, &request.name).await?;
+            let before = stored.record.clone();
             let snapshot = &mut stored.record;
             if snapshot.is_automated {
                 return Err(invalid_snapshot_state("Only manual snapshots may be shared. Copy this one first."));
             }
             snapshot.shared_with.extend(request.values_to_add.iter().cloned());
             snapshot.shared_with.retain(|value| !request.values_to_remove.contains(value));
+            admit_snapshot(call, Some(&before), snapshot, &[]).await?;
             // Revoking always works, even if the snapshot's key is disabled.
             if !request.values_to_add.is_empty() {
                 ctx.check_shareable(call, snapshot).await?;

@@ -8,7 +8,7 @@ pub mod operations;
 mod request;
 
 pub use access::{AclAccess, Acls, Reach, Writer};
-pub use request::{AclHeaders, BucketAclHeaders};
+pub use request::{AclHeaders, BucketAclHeaders, canned};
 
 use crate::policies::{PublicAccess, blocks};
 use crate::prelude::*;
@@ -122,7 +122,10 @@ impl Acl {
     /// As at AWS, the response has only the grants that are in effect. Other services get all of them, because
     /// Config must know what removing Block Public Access would expose.
     fn describe(&self, call: &Call, bucket: &Bucket) -> Value {
-        let ignores_public = call.content.is_some() && blocks(bucket, PublicAccess::IgnorePublicAcls);
+        self.describe_grants(call.content.is_some() && blocks(bucket, PublicAccess::IgnorePublicAcls))
+    }
+
+    pub fn describe_grants(&self, ignores_public: bool) -> Value {
         let grants = self.grants.iter().filter(|grant| !(ignores_public && grant.grantee.is_public())).map(|grant| {
             let permission = PERMISSIONS.iter().find(|(permission, _)| *permission == grant.permission);
             json!({"Grantee": grant.grantee.describe(), "Permission": permission.map(|(_, name)| name)})

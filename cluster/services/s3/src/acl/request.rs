@@ -49,7 +49,7 @@ fn with_grants(owner: &str, grants: Vec<Grant>) -> Result<Acl, AwsError> {
     if grants.len() > GRANTS_MAX { Err(malformed()) } else { Ok(Acl { owner: owner.to_owned(), grants }) }
 }
 
-fn canned(name: &str, owner: &str, bucket_owner: &str) -> Result<Acl, AwsError> {
+pub fn canned(name: &str, owner: &str, bucket_owner: &str) -> Result<Acl, AwsError> {
     let to_bucket_owner = |permission| match owner == bucket_owner {
         true => vec![],
         false => vec![(Grantee::Account(bucket_owner.to_owned()), permission)],

@@ -10,11 +10,17 @@ const KEY_ID_BYTES_MAX: usize = 2_048;
 /// The only rule of a configuration, with the members of AWS's model.
 pub struct Rule(Value);
 
+impl Default for Rule {
+    fn default() -> Rule {
+        Rule(json!({DEFAULT: {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": false}))
+    }
+}
+
 impl Rule {
     pub fn of(bucket: &Bucket) -> Result<Rule, AwsError> {
         let stored = bucket.settings.get(CONFIGURATION).map(|text| serde_json::from_str::<Value>(text)).transpose();
         let rule = stored.map_err(AwsError::internal)?.and_then(|stored| stored["Rules"].get(0).cloned());
-        Ok(Rule(rule.unwrap_or_else(|| json!({DEFAULT: {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": false}))))
+        Ok(rule.map(Rule).unwrap_or_default())
     }
 
     /// Validates a request's configuration. As at AWS, the key isn't looked up until an object is written.

@@ -2,6 +2,7 @@
 //! requests.
 
 use super::configuration::{Configuration, SETTING, TopicConfiguration};
+use crate::admission::admit;
 use crate::errors::{invalid_argument, no_bucket, not_implemented};
 use crate::prelude::*;
 use std::collections::BTreeSet;
@@ -67,10 +68,12 @@ impl OnBucket for PutBucketNotificationConfiguration {
         let plan = || async {
             let found = ctx.find_bucket(call, &bucket.name).await?.filter(|found| found.record.id == bucket.id);
             let mut found = found.ok_or_else(|| no_bucket(&bucket.name))?;
+            let before = found.record.clone();
             match configuration.rules.is_empty() {
                 true => found.record.settings.remove(SETTING),
                 false => found.record.settings.insert(SETTING.to_owned(), stored.clone()),
             };
+            admit(ctx, call, Some(&before), &found.record).await?;
             let mut ops = vec![found.put()?];
             for topic_arn in &tested {
                 ops.push(ctx.notifier.queue(call, &bucket, topic_arn, None)?);

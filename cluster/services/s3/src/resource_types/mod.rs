@@ -1,6 +1,7 @@
 //! Buckets and their policies.
 
 mod items;
+mod proposal;
 mod settings;
 
 use breakwater_descriptions::stack::{Calls, Drift, Effect, Id, Naming, Properties, Rules, StackType, Step};

@@ -42,7 +42,7 @@ pub(super) async fn find_table(
 }
 
 /// At AWS continuous backups are always enabled. The times are absent until the first base is complete.
-fn describe(table: &TableRecord, window: Option<Window>) -> Value {
+pub(super) fn describe(table: &TableRecord, window: Option<Window>) -> Value {
     let mut recovery = match &table.recovery {
         Some(recovery) => json!({"PointInTimeRecoveryStatus": "ENABLED", "RecoveryPeriodInDays": recovery.period_days}),
         None => json!({"PointInTimeRecoveryStatus": "DISABLED"}),
@@ -226,6 +226,7 @@ async fn update(
         }
     }
     if table != *before {
+        super::admission::admit(call, Some(&before), &table, &[]).await?;
         ops.push(Op::put(key, table.to_stored().map_err(AwsError::internal)?));
     }
     Ok(commit(ctx, call, compares, ops, &describe(&table, None)).await?.then_some(table))

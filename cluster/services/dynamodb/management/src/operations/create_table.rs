@@ -1,8 +1,9 @@
 //! CreateTable.
 
+use super::admission;
 use super::tag_resource::{TAGS_MAX, too_many_tags};
 use breakwater_audit::outbox;
-use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
+use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Deferred, Operation, Part, Plane};
 use breakwater_dynamodb::node::Context;
 use breakwater_dynamodb::operations::conditions::request_tags;
 use breakwater_dynamodb::operations::encryption::{self, SseSpecification};
@@ -177,7 +178,7 @@ impl Operation for CreateTable {
 
 async fn create(ctx: &Context, call: &Call, request: Request) -> Result<Value, AwsError> {
     let describe = |table: &mut TableRecord| Ok((vec![], json!({"TableDescription": description(table, |_| (0, 0))})));
-    create_with(ctx, call, request, &describe).await
+    create_with(ctx, call, request, admission::AFTER_CREATION, &describe).await
 }
 
 /// Completes a new table's record. Returns what else its transaction writes, and the call's response.
@@ -188,6 +189,7 @@ pub async fn create_with(
     ctx: &Context,
     call: &Call,
     request: Request,
+    deferred: &[Deferred],
     complete: &Completion<'_>,
 ) -> Result<Value, AwsError> {
     let Compiled { schema, attributes, global } = request.compile()?;
@@ -260,6 +262,7 @@ pub async fn create_with(
                 created,
             )?;
         }
+        admission::admit(call, None, &table, deferred).await?;
         let (ops, answer) = complete(&mut table)?;
         let value = table.to_stored().map_err(AwsError::internal)?;
         let txn = Txn {

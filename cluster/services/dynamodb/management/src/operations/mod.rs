@@ -1,5 +1,6 @@
 //! DynamoDB's operations on tables and backups, and the list of all operations.
 
+pub mod admission;
 mod backups;
 mod continuous_backups;
 pub mod create_table;

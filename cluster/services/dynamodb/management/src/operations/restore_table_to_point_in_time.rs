@@ -151,8 +151,8 @@ async fn restore_time(ctx: &Context, call: &Call, source: &TableRecord, given: O
 
 async fn restore(ctx: &Context, call: &Call, request: Request) -> Result<Value, AwsError> {
     let (source, _) = find_table(ctx, call, request.source()).await?;
-    let at_unix_ms = restore_time(ctx, call, &source, request.restore_date_time).await?;
     let plan = request.target().plan(ctx, call, &source).await?;
+    let at_unix_ms = restore_time(ctx, call, &source, request.restore_date_time).await?;
     while Instant::now() < call.deadline {
         let places = NewPartitions::begin(ctx, call.deadline).await?;
         let (current, revision) = find_table(ctx, call, request.source()).await?;

@@ -1,5 +1,6 @@
 //! The new table of RestoreTableFromBackup and RestoreTableToPointInTime: its source's settings, with the overrides.
 
+use super::admission::admit_restored;
 use super::create_table::BILLING_MODES;
 use crate::backups::record::{PlannedIndex, Restore, Source, partitions_for, restore_key, restored_table};
 use breakwater_aws::{Arn, AwsError, Call, Part};
@@ -201,6 +202,7 @@ impl Target<'_> {
         if let Some(key) = &self.keys.target {
             table.encryption = Some(encryption::new_record(ctx, call, &table.name, key).await?);
         }
+        admit_restored(ctx, call, &table, &indexes).await?;
         Ok(Plan { table, indexes })
     }
 

@@ -267,6 +267,7 @@ pub async fn change_named(
         let mut changed = (*table).clone();
         let mut places = if places { Some(NewPartitions::begin(ctx, deadline).await?) } else { None };
         edit(&mut changed, places.as_mut())?;
+        super::admission::admit(call, Some(&table), &changed, &[]).await?;
         if ctx.settings.formats.active() >= breakwater_types::formats::SPLITS {
             crate::splitting::mark_raised_throughput(&table, &mut changed, &ctx.settings.scaling);
         }

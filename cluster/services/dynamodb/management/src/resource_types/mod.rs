@@ -1,6 +1,7 @@
 //! DynamoDB's types of resource.
 
 mod global_table;
+mod proposal;
 mod table;
 
 use breakwater_descriptions::{ResourceType, ServiceDescription};

@@ -14,7 +14,7 @@ const INDEXES: &str = "GlobalSecondaryIndexes";
 const RECOVERY: &str = "PointInTimeRecoverySpecification";
 const ON_DEMAND: &str = "OnDemandThroughput";
 const WARM: &str = "WarmThroughput";
-const RECOVERY_DAYS_DEFAULT: u32 = 35;
+pub const RECOVERY_DAYS_DEFAULT: u32 = 35;
 /// In UpdateTable, this value removes a maximum of [`ON_DEMAND`].
 const NO_MAXIMUM: i32 = -1;
 
@@ -326,6 +326,8 @@ const TABLE_ITEM: ConfigType = ConfigType {
         draft.supplementary.extend(backups.map(|backups| ("ContinuousBackupsDescription", backups)));
     },
     synonyms: &[("sSEDescription", "ssedescription"), ("sSEType", "ssetype"), ("kMSMasterKeyArn", "kmsmasterKeyArn")],
+    denial: Some(breakwater_aws::AwsError::access_denied),
+    propose: Some(super::proposal::table),
     ..ConfigType::DEFAULT
 };
 

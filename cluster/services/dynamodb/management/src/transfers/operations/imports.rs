@@ -4,6 +4,7 @@ use super::{
     admit, constrain_bucket, constrain_length, constrain_pattern, constrain_token, describe, find, list, repeated,
     select, unsupported, validate_arn, validate_list, without_nulls,
 };
+use crate::operations::admission::AFTER_RESTORE;
 use crate::operations::create_table::{self, CreateTable};
 use crate::transfers::bucket::Location;
 use crate::transfers::import::{Import, reserve_for_import};
@@ -231,7 +232,7 @@ async fn start(ctx: &Context, call: &Call, mut request: ImportRequest) -> Result
         let ops = vec![import.put()?, import.put_marker(), reserve_for_import(table)?];
         Ok(([ops, expired.clone()].concat(), response(&import)?))
     };
-    match create_table::create_with(ctx, call, table, &add_import).await {
+    match create_table::create_with(ctx, call, table, AFTER_RESTORE, &add_import).await {
         // A simultaneous request with the same token may have created the table.
         Err(e) if e.code == "ResourceInUseException" => {
             response(&repeated(ctx, call, token, &parameters).await?.ok_or(e)?)
