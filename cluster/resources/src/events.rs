@@ -1,22 +1,22 @@
 //! Resource events, which a service's DescribeEvents returns. Their keys are
 //! `aws/ACCOUNT/REGION/SERVICE/event/TIME-RANDOM`.
 
+use crate::api::Api;
+use crate::list::{ListQuery, list};
+use crate::page::Page;
 use crate::store::{Store, put};
 use crate::task::{Pass, Task, TaskError};
 use breakwater_aws::{AwsError, Call};
-use breakwater_build::boxed;
-use breakwater_meta::{MetaClient, Op, Txn};
+use breakwater_meta::Op;
 use breakwater_types::{Scope, SharedClock};
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How far back a request looks if it has neither a start time nor a duration.
 const DEFAULT_MINUTES: i64 = 60;
 const RETENTION_MS: i64 = 14 * 86_400_000;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
@@ -67,25 +67,24 @@ impl Period {
 }
 
 impl Store<'_> {
-    /// Returns the events of the caller's account in a period, each with the name that pagination uses.
-    #[boxed]
+    /// Returns a page of the events of the caller's account in a period that `filter` accepts, the oldest first.
     pub async fn events(
-        &self,
-        call: &Call,
-        service: &str,
-        period: &Period,
-        now_unix_ms: i64,
-    ) -> Result<Vec<(String, EventRecord)>, AwsError> {
+        self,
+        (call, api): (&Call, &Api),
+        (period, now_unix_ms): (&Period, i64),
+        (token, size): (Option<&str>, Option<usize>),
+        filter: impl Fn(&EventRecord) -> bool,
+    ) -> Result<Page<EventRecord>, AwsError> {
         let range = period.range(now_unix_ms);
-        let mut all: Vec<(String, EventRecord)> = self.all_with_names(call, &prefix(&call.scope, service)).await?;
-        all.retain(|(_, event)| range.contains(&event.at_unix_ms));
-        Ok(all)
+        let prefix = prefix(&call.scope, api.name);
+        let query = ListQuery { prefix: &prefix, name_prefix: "", token, limit: api.page_size(size)? };
+        let accepts = |event: &EventRecord| range.contains(&event.at_unix_ms) && filter(event);
+        list(self, call, query, accepts).await?.ok_or_else(|| api.invalid_token())
     }
 }
 
 /// The task that deletes the expired events of all services.
 pub struct ExpireEvents {
-    pub meta: MetaClient,
     pub clock: SharedClock,
     /// The key prefixes within a scope, such as `rds/event/`.
     pub kinds: &'static [&'static str],
@@ -102,8 +101,7 @@ impl Task for ExpireEvents {
             let mut events = pass.scan::<EventRecord>(kind);
             while let Some((_, event)) = events.next().await? {
                 if event.record.at_unix_ms < oldest_unix_ms {
-                    let txn = Txn { success: vec![event.delete()], ..Txn::default() };
-                    self.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await?;
+                    pass.write_if_unchanged(&event, vec![event.delete()]).await?;
                 }
             }
         }

@@ -111,7 +111,7 @@ impl Store<'_> {
     }
 
     #[boxed]
-    async fn entries(&self, call: &Call, prefix: &[u8]) -> Result<Vec<Entry>, AwsError> {
+    pub(crate) async fn entries(&self, call: &Call, prefix: &[u8]) -> Result<Vec<Entry>, AwsError> {
         let mut range = RangeRequest::prefix(prefix, PAGE);
         let mut all = Vec::new();
         loop {

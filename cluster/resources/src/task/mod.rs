@@ -3,9 +3,11 @@
 //! A task does one pass at a time. The runner owns the rest: leadership, the interval, a timeout, back-off after a
 //! failure, recovery from a panic, fresh state for each term, `/status` and metrics.
 
+mod expiry;
 mod pass;
 mod status;
 
+pub use expiry::{Expire, Expiring};
 pub use pass::{Pass, RecordScan};
 pub use status::{TaskMetrics, TaskStatus};
 

@@ -223,13 +223,13 @@ impl Pass {
     /// Writes unless the record has changed since it was read. If it has, the next pass reads it again.
     pub fn write_if_unchanged<T>(&self, record: &Versioned<T>, ops: Vec<Op>) -> BoxFuture<'_, Result<(), TaskError>> {
         let compares = vec![Compare::ModRevision(record.key.clone(), record.revision)];
-        Box::pin(async {
-            self.shared
-                .meta
-                .txn(Txn { compares, success: ops, failure: vec![] }, Instant::now() + WRITE_TIMEOUT)
-                .await?;
-            Ok(())
-        })
+        Box::pin(async { self.write(compares, ops).await.map(drop) })
+    }
+
+    /// Writes if the comparisons hold, and returns whether they did.
+    pub fn write(&self, compares: Vec<Compare>, ops: Vec<Op>) -> BoxFuture<'_, Result<bool, TaskError>> {
+        let txn = Txn { compares, success: ops, failure: vec![] };
+        Box::pin(async { Ok(self.shared.meta.txn(txn, Instant::now() + WRITE_TIMEOUT).await?.succeeded) })
     }
 }
 

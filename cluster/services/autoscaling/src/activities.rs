@@ -3,6 +3,7 @@
 use crate::context::{API, ListFilter};
 use crate::prelude::*;
 use crate::record::{ACTIVITY, Activity};
+use breakwater_resources::SortedQuery;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -39,11 +40,12 @@ impl ResourceOperation for DescribeScalingActivities {
             max_results: request.max_results,
             next_token: request.next_token.as_deref(),
         };
-        // The newest activity comes first, but keys aren't in the order of time. So each page reads all that match the prefix.
-        let all: Vec<Activity> = ctx.store().all(call, &ACTIVITY.key(&call.scope, &filter.name_prefix())).await?;
-        let matching = all.into_iter().filter(|activity| filter.matches(&activity.resource));
-        let named = matching.map(|activity| (format!("{:020}{}", i64::MAX - activity.unix_ms, activity.id), activity));
-        let page = API.page(named.collect(), filter.next_token, Some(filter.page_size()))?;
-        Ok(API.page_response("ScalingActivities", page, describe))
+        let prefixes = &[&ACTIVITY.key(&call.scope, &filter.name_prefix())[..]];
+        let query = SortedQuery { prefixes, token: filter.next_token, limit: filter.page_size(), is_descending: false };
+        let newest_first = |activity: &Activity, _: &[u8]| {
+            filter.matches(&activity.resource).then(|| format!("{:020}{}", i64::MAX - activity.unix_ms, activity.id))
+        };
+        let page = ctx.listings.page(ctx.store(), call, query, newest_first).await?;
+        Ok(API.page_response("ScalingActivities", page.ok_or_else(|| API.invalid_token())?, describe))
     }
 }

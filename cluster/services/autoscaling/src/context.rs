@@ -5,7 +5,8 @@ use crate::prelude::*;
 use breakwater_aws::Arn;
 use breakwater_meta::{MetaClient, Mirror, Txn};
 use breakwater_resources::{
-    Api, Clients, ListQuery, Location, Page, Paging, ResourceKind, RoleRequest, Tagging, TaskError, Versioned, list,
+    Api, Clients, ListQuery, Location, Page, Paging, ResourceKind, RoleRequest, SortedListings, Tagging, TaskError,
+    Versioned, list,
 };
 use breakwater_types::{Scope, SharedClock};
 use futures::future::BoxFuture;
@@ -42,6 +43,7 @@ pub struct Context {
     pub dynamodb: Clients,
     pub rds: Clients,
     pub firing_alarms: FiringAlarms,
+    pub listings: SortedListings,
 }
 
 pub fn invalid(message: impl Into<String>) -> AwsError {

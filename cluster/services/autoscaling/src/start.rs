@@ -3,7 +3,7 @@
 use crate::capacity::{DYNAMODB_ROLE, RDS_ROLE};
 use crate::tasks::{ExpireActivities, RunScheduledActions, ScaleTargets};
 use crate::{Context, FiringAlarms, SERVICE};
-use breakwater_resources::Platform;
+use breakwater_resources::{Platform, SortedListings};
 use std::sync::Arc;
 
 pub fn start(platform: &Platform, firing_alarms: FiringAlarms) -> Arc<Context> {
@@ -15,6 +15,7 @@ pub fn start(platform: &Platform, firing_alarms: FiringAlarms) -> Arc<Context> {
         dynamodb: platform.clients(DYNAMODB_ROLE.service),
         rds: platform.clients(RDS_ROLE.service),
         firing_alarms,
+        listings: SortedListings::default(),
     });
     platform.tasks.spawn(ScaleTargets(context.clone()));
     platform.tasks.spawn(RunScheduledActions(context.clone()));

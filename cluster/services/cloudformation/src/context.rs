@@ -7,7 +7,8 @@ use crate::request::CREATE_ACTION;
 use breakwater_aws::{About, Authorizer, Principal};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{
-    Api, Clients, Location, Platform, Record, RoleRequest, StoredCaller, Tagged, Tagging, Tags, resource_tags,
+    Api, Clients, Location, Platform, Record, RoleRequest, SortedListings, StoredCaller, Tagged, Tagging, Tags,
+    resource_tags,
 };
 use breakwater_templates::TemplateError;
 use breakwater_types::{Formats, Scope, SharedClock, formats};
@@ -77,6 +78,7 @@ pub struct Context {
     pub endpoint: String,
     /// The calls that each fault point has failed. It is empty without a fault plan.
     pub faulted_calls: Mutex<BTreeSet<(&'static str, Vec<u8>)>>,
+    pub listings: SortedListings,
     formats: Arc<Formats>,
     clients: Clients,
     authorizer: Arc<dyn Authorizer>,
@@ -149,6 +151,7 @@ impl Context {
             nodes: platform.nodes.clone(),
             endpoint,
             faulted_calls: Mutex::default(),
+            listings: SortedListings::default(),
             formats: platform.formats.clone(),
             clients: platform.clients("cloudformation.amazonaws.com"),
             authorizer: platform.authorizer.clone(),

@@ -6,6 +6,7 @@ use crate::evaluation::evaluate;
 use crate::prelude::*;
 use crate::record::{Options, Plan, deleted_prefix};
 use breakwater_meta::records::from_stored;
+use breakwater_resources::SortedQuery;
 use breakwater_templates::Template;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -95,7 +96,7 @@ impl ResourceOperation for DescribeStacks {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let Some(name) = &request.stack_name else {
             let page = ctx.page(call, request.next_token.as_deref(), None, |_| true).await?;
-            let drift = DriftSummary::read_all(ctx, call).await?;
+            let drift = DriftSummary::read_each(ctx, call, &page.items).await?;
             let describe = move |stack: Stack| describe_stack(&stack, drift.get(&stack.id));
             return evaluate(&call.scope, move || API.page_response("Stacks", page, describe)).await;
         };
@@ -123,19 +124,22 @@ impl ResourceOperation for ListStacks {
     operation!(ListStacks, Request, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let mut stacks = ctx.all::<Stack>(call).await?;
-        stacks.extend(ctx.store().all(call, &deleted_prefix(&call.scope)).await?);
+        let prefixes = &[&STACK.prefix(&call.scope)[..], &deleted_prefix(&call.scope)];
+        let token = request.next_token.as_deref();
+        let query = SortedQuery { prefixes, token, limit: API.page_size(None)?, is_descending: false };
         let statuses = &request.stack_status_filter;
-        stacks.retain(|stack| statuses.is_empty() || statuses.contains(&stack.status));
-        let drift = DriftSummary::read_all(ctx, call).await?;
-        let entry = |stack: &Stack| {
-            let mut summary = summary(stack, drift.get(&stack.id));
-            summary["TemplateDescription"] = stack.description.clone().into();
-            // The newest stack sorts first.
-            (format!("{:014}-{}", i64::pow(10, 14) - 1 - stack.created_unix_ms, stack.id), summary)
+        let newest_first = |stack: &Stack, _: &[u8]| {
+            let is_requested = statuses.is_empty() || statuses.contains(&stack.status);
+            is_requested.then(|| format!("{:014}-{}", i64::pow(10, 14) - 1 - stack.created_unix_ms, stack.id))
         };
-        let page = API.page(stacks.iter().map(entry).collect(), request.next_token.as_deref(), None)?;
-        Ok(API.page_response("StackSummaries", page, |summary| summary))
+        let page = ctx.listings.page(ctx.store(), call, query, newest_first).await?;
+        let page = page.ok_or_else(|| API.invalid_token())?;
+        let drift = DriftSummary::read_each(ctx, call, &page.items).await?;
+        Ok(API.page_response("StackSummaries", page, |stack| {
+            let mut summary = summary(&stack, drift.get(&stack.id));
+            summary["TemplateDescription"] = stack.description.into();
+            summary
+        }))
     }
 }
 
@@ -226,9 +230,10 @@ impl ResourceOperation for ListStackResources {
             if let Some(members) = description.as_object_mut() {
                 members.retain(|name, _| !matches!(name.as_str(), "StackId" | "StackName"));
             }
-            (deployed.logical.clone(), description)
+            description
         };
-        let page = API.page(stack.resources.iter().map(summary).collect(), request.next_token.as_deref(), None)?;
-        Ok(API.page_response("StackResourceSummaries", page, |summary| summary))
+        let named = stack.resources.iter().map(|deployed| (deployed.logical.clone(), deployed));
+        let page = API.page(named.collect(), request.next_token.as_deref(), None)?;
+        Ok(API.page_response("StackResourceSummaries", page, summary))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::prelude::*;
 use crate::record::{Event, NOTIFICATIONS, Notification, STACK_TYPE, events_prefix};
+use breakwater_resources::SortedQuery;
 use uuid::Uuid;
 
 /// The range of the random part of a key.
@@ -96,9 +97,8 @@ pub struct Request {
 }
 
 /// Reverses the order of keys.
-fn newest_first(key: &str) -> String {
-    let inverted = |c: char| c.to_digit(10).and_then(|digit| char::from_digit(9 - digit, 10)).unwrap_or(c);
-    key.chars().map(inverted).collect()
+fn newest_first(key: &[u8]) -> String {
+    key.iter().map(|&byte| char::from(if byte.is_ascii_digit() { b'9' - byte + b'0' } else { byte })).collect()
 }
 
 pub struct DescribeStackEvents;
@@ -113,23 +113,26 @@ impl ResourceOperation for DescribeStackEvents {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
         let stack = ctx.find_stack(call, &request.stack_name).await?.ok_or_else(missing)?.record;
-        let events: Vec<(String, Event)> =
-            ctx.store().all_with_names(call, &events_prefix(&call.scope, &stack.id)).await?;
-        let described = events.into_iter().map(|(key, event)| {
-        let mut description = json!({
-            "StackId": stack.arn(), "EventId": event.id, "StackName": stack.name, "LogicalResourceId": event.logical,
-            "PhysicalResourceId": event.physical, "ResourceType": event.kind, "Timestamp": seconds(event.at_unix_ms),
-            "ResourceStatus": event.status, "ClientRequestToken": event.token,
-        });
-        if !event.reason.is_empty() {
-            description["ResourceStatusReason"] = event.reason.into();
-        }
-        if !event.properties.is_empty() {
-            description["ResourceProperties"] = event.properties.into();
-        }
-        (newest_first(&key), description)
-    });
-        let page = API.page(described.collect(), request.next_token.as_deref(), None)?;
-        Ok(API.page_response("StackEvents", page, |event| event))
+        let prefix = events_prefix(&call.scope, &stack.id);
+        let token = request.next_token.as_deref();
+        let query = SortedQuery { prefixes: &[&prefix], token, limit: API.page_size(None)?, is_descending: false };
+        let name = |_: &Event, key: &[u8]| key.strip_prefix(&prefix[..]).map(newest_first);
+        let page = ctx.listings.page(ctx.store(), call, query, name).await?.ok_or_else(|| API.invalid_token())?;
+        Ok(API.page_response("StackEvents", page, |event| describe(&stack, event)))
     }
+}
+
+fn describe(stack: &Stack, event: Event) -> Value {
+    let mut description = json!({
+        "StackId": stack.arn(), "EventId": event.id, "StackName": stack.name, "LogicalResourceId": event.logical,
+        "PhysicalResourceId": event.physical, "ResourceType": event.kind, "Timestamp": seconds(event.at_unix_ms),
+        "ResourceStatus": event.status, "ClientRequestToken": event.token,
+    });
+    if !event.reason.is_empty() {
+        description["ResourceStatusReason"] = event.reason.into();
+    }
+    if !event.properties.is_empty() {
+        description["ResourceProperties"] = event.properties.into();
+    }
+    description
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub fn start(platform: &Platform, endpoint: String) -> InstanceRequests {
     let context = Arc::new(Context::new(platform, endpoint));
     platform.tasks.spawn(ExecuteStacks(context.clone()));
-    platform.tasks.spawn(ExpireDeletedStacks(context.clone()));
+    platform.tasks.spawn(ExpireDeletedStacks::new(platform.clock.clone()));
     platform.tasks.spawn(PublishEvents { ctx: context.clone(), pending: platform.mirror(NOTIFICATIONS) });
     platform.tasks.spawn(DetectDrift { ctx: context.clone(), running: platform.mirror(RUNNING) });
     platform.mount(&SERVICE, &context);

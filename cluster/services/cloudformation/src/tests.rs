@@ -56,7 +56,7 @@ async fn tasks_skip_unreadable_stacks() {
     fixture.execute().await;
     for (days, is_retained) in [(89, true), (2, false)] {
         node.clock.advance_ms(days * 86_400_000);
-        let status = node.run_once(&ExpireDeletedStacks(fixture.ctx.clone())).await.unwrap();
+        let status = node.run_once(&ExpireDeletedStacks::new(node.clock.clone())).await.unwrap();
         let deleted = node.get::<Stack>(&deleted_key(scope, &stack.id)).await.unwrap();
         assert_eq!((status.unreadable_records.len(), deleted.is_some()), (1, is_retained));
     }
@@ -150,4 +150,38 @@ async fn templates_are_read_on_the_pool_of_evaluations() {
 fn responses_of_other_services_have_the_members_that_are_read() {
     assert_response_members::<ParameterResponse>("ssm", "GetParameter");
     assert_response_members::<SecretResponse>("secretsmanager", "GetSecretValue");
+}
+
+#[tokio::test]
+async fn pages_of_events_and_of_stacks_have_each_once_the_newest_first() {
+    const COUNT: usize = 210;
+    let fixture = Fixture::start().await;
+    let list = async |operation: &str, member: &str, mut request: Value| {
+        let mut items = Vec::new();
+        loop {
+            let mut page = fixture.invoke(operation, request.clone()).await;
+            items.append(page[member].as_array_mut().unwrap());
+            request["NextToken"] = page["NextToken"].take();
+            if request["NextToken"].is_null() {
+                return items;
+            }
+        }
+    };
+    for number in 0..COUNT {
+        fixture.node.clock.advance_ms(1_000);
+        fixture.invoke("CreateStack", json!({"StackName": format!("s{number}"), "TemplateBody": TEMPLATE})).await;
+    }
+    let stacks = list("ListStacks", "StackSummaries", json!({})).await;
+    let names = Vec::from_iter(stacks.iter().map(|stack| stack["StackName"].clone()));
+    assert_eq!(names, Vec::from_iter((0..COUNT).rev().map(|number| format!("s{number}"))));
+
+    let stack = fixture.stack("s0").await;
+    let events = (1..=COUNT as i64).flat_map(|second| stack.event(stack.created_unix_ms + second * 1_000).unwrap());
+    for event in events {
+        let Op::Put { key, value, .. } = event else { unreachable!() };
+        fixture.node.put(key, value.to_vec()).await.unwrap();
+    }
+    let events = list("DescribeStackEvents", "StackEvents", json!({"StackName": "s0"})).await;
+    assert_eq!(events.len(), COUNT + 1);
+    assert!(events.is_sorted_by(|a, b| a["Timestamp"].as_f64() > b["Timestamp"].as_f64()));
 }

@@ -26,12 +26,12 @@ impl ResourceOperation for DescribeEvents {
     operation!(DescribeEvents, DescribeRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let mut all = ctx.store().events(call, "dax", &request.period, ctx.clock.unix_ms()).await?;
-        all.retain(|(_, event)| {
+        let matches = |event: &EventRecord| {
             request.source_type.as_ref().is_none_or(|requested| *requested == event.category)
                 && request.source_name.as_ref().is_none_or(|requested| requested.to_lowercase() == event.source)
-        });
-        let page = API.page(all, request.next_token.as_deref(), request.max_results)?;
+        };
+        let paging = (request.next_token.as_deref(), request.max_results);
+        let page = ctx.store().events((call, &API), (&request.period, ctx.clock.unix_ms()), paging, matches).await?;
         Ok(API.page_response("Events", page, |EventRecord { at_unix_ms, source, category, message }| {
             json!({"SourceName": source, "SourceType": category, "Message": message, "Date": seconds(at_unix_ms)})
         }))

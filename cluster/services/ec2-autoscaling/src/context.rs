@@ -5,7 +5,9 @@ use breakwater_build::boxed;
 use breakwater_compute_contract::View;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaClient, Mirror, Op, Txn};
-use breakwater_resources::{Api, Clients, Location, Paging, Platform, RoleRequest, Tagging, TaskError, Versioned};
+use breakwater_resources::{
+    Api, Clients, Location, Paging, Platform, RoleRequest, SortedListings, Tagging, TaskError, Versioned,
+};
 use breakwater_types::{NodeName, Scope, Zone, formats};
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -92,6 +94,7 @@ pub struct Context {
     pub(crate) clients: Clients,
     /// A mirror of the groups of all accounts.
     pub(crate) groups: Arc<Mirror>,
+    pub(crate) listings: SortedListings,
     /// Held while a task changes a group, so that concurrent workers queue instead of conflicting.
     writer: tokio::sync::Mutex<()>,
 }
@@ -144,7 +147,14 @@ type Update<'u> = dyn Fn(&mut Group, i64) -> (Vec<Compare>, Vec<Op>) + Send + Sy
 impl Context {
     pub(crate) fn new(platform: Arc<Platform>, parts: Parts) -> Context {
         let (clients, groups) = (platform.clients(PRINCIPAL), platform.mirror(GROUPS));
-        Context { platform, parts, clients, groups, writer: tokio::sync::Mutex::default() }
+        Context {
+            platform,
+            parts,
+            clients,
+            groups,
+            listings: SortedListings::default(),
+            writer: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

@@ -43,13 +43,12 @@ impl ResourceOperation for DescribeEvents {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let mut all = ctx.store().events(call, "elasticache", &request.period, ctx.clock.unix_ms()).await?;
         let matches = |event: &EventRecord| {
             request.source_type.as_ref().is_none_or(|requested| *requested == event.category)
                 && request.source_identifier.as_ref().is_none_or(|requested| canonical_name(requested) == event.source)
         };
-        all.retain(|(_, event)| matches(event));
-        let page = API.page(all, request.marker.as_deref(), request.max_records)?;
+        let paging = (request.marker.as_deref(), request.max_records);
+        let page = ctx.store().events((call, &API), (&request.period, ctx.clock.unix_ms()), paging, matches).await?;
         Ok(API.page_response("Events", page, |event| {
             json!({
                 "SourceIdentifier": event.source,

@@ -92,7 +92,7 @@ async fn actions_run_in_order_and_a_fault_has_its_own_deadline() {
     assert_eq!(fixture.after(60, &id).await, "completed completed completed");
 
     fixture.node.clock.advance_ms(121 * 86_400_000);
-    fixture.node.run_once(&ExpireExperiments(fixture.ctx.clone())).await.unwrap();
+    fixture.node.run_once(&ExpireExperiments::new(fixture.node.clock.clone())).await.unwrap();
     assert_eq!(fixture.call("GetExperiment", json!({"id": id})).await.unwrap_err().status, 404);
 }
 

@@ -169,8 +169,9 @@ impl ResourceOperation for DescribeEvents {
                 && request.source_identifier.as_ref().is_none_or(|name| canonical_name(name) == event.source)
                 && (request.event_categories.is_empty() || request.event_categories.contains(&event.category))
         };
-        let mut events = ctx.store().events(call, API.name, &request.period, ctx.clock.unix_ms()).await?;
-        events.retain(|(_, event)| is_requested(event));
+        let period = (&request.period, ctx.clock.unix_ms());
+        let paging = (request.page.marker.as_deref(), request.page.max_records);
+        let page = ctx.store().events((call, &API), period, paging, is_requested).await?;
         let describe = |event: EventRecord| {
             json!({
                 "SourceIdentifier": event.source,
@@ -181,7 +182,7 @@ impl ResourceOperation for DescribeEvents {
                 "SourceArn": INSTANCE.arn(&call.scope, &event.source).to_string(),
             })
         };
-        request.page.response("Events", events.into_iter().map(|(key, event)| (key, describe(event))))
+        Ok(API.page_response("Events", page, describe))
     }
 }
 

@@ -37,8 +37,8 @@ pub fn check_filters(filters: &[Filter], supported: &[&str]) -> Result<(), AwsEr
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PageRequest {
-    max_records: Option<usize>,
-    marker: Option<String>,
+    pub max_records: Option<usize>,
+    pub marker: Option<String>,
 }
 
 impl PageRequest {

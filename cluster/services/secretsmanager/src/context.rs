@@ -8,7 +8,7 @@ use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
 use breakwater_kms_contract::{Key, Keys};
 use breakwater_meta::{MetaClient, Op};
-use breakwater_resources::{Api, Change, Paging, ResourceKind, ServiceContext, Tagging, Versioned};
+use breakwater_resources::{Api, Change, Paging, ResourceKind, ServiceContext, SortedListings, Tagging, Versioned};
 use breakwater_types::{AccountId, Formats, Scope, SharedClock};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -36,6 +36,7 @@ pub struct Context {
     pub front: SocketAddr,
     /// RDS sets this when it starts.
     pub databases: OnceLock<Arc<dyn Databases>>,
+    pub listings: SortedListings,
 }
 
 impl ServiceContext for Context {

@@ -3,7 +3,7 @@
 use crate::prelude::*;
 use crate::record::secrets_prefix;
 use crate::secrets::describe;
-use breakwater_resources::{ListQuery, Page, list};
+use breakwater_resources::{ListQuery, Page, SortedQuery, list};
 use futures::future::try_join_all;
 
 #[derive(Deserialize)]
@@ -81,27 +81,14 @@ impl ListRequest {
         format!("{time:020}/{}", record.name)
     }
 
-    /// Sorts all secrets and returns a page. The token holds a sort key, so deleting listed secrets skips no others.
-    fn page_of(&self, mut records: Vec<SecretRecord>, limit: usize) -> Option<Page<SecretRecord>> {
-        records.retain(|record| self.matches(record));
-        records.sort_by_cached_key(|record| self.sort_key(record));
-        if !self.is_ascending() {
-            records.reverse();
-        }
-        if let Some(token) = &self.next_token {
-            let last = String::from_utf8(Blob::read(token)?.0).ok()?;
-            let listed = match last.parse::<usize>() {
-                // Earlier releases put the position into the token.
-                Ok(position) => position.saturating_add(1).min(records.len()),
-                Err(_) if self.is_ascending() => records.partition_point(|record| self.sort_key(record) <= last),
-                Err(_) => records.partition_point(|record| self.sort_key(record) >= last),
-            };
-            records.drain(..listed);
-        }
-        let has_more = records.len() > limit;
-        records.truncate(limit);
-        let next = records.last().filter(|_| has_more).map(|last| Blob::text(self.sort_key(last).as_bytes()));
-        Some(Page { items: records, next })
+    /// Returns the token as one that holds a sort key. Earlier releases put the position of the last secret into it.
+    async fn sorted_token(&self, ctx: &Context, call: &Call) -> Result<Option<String>, AwsError> {
+        let position = |token: &str| str::from_utf8(&Blob::read(token)?.0).ok()?.parse::<usize>().ok();
+        let Some(position) = self.next_token.as_deref().and_then(position) else { return Ok(self.next_token.clone()) };
+        let records: Vec<SecretRecord> = ctx.store().all(call, &secrets_prefix(&call.scope)).await?;
+        let mut keys = Vec::from_iter(records.iter().filter(|one| self.matches(one)).map(|one| self.sort_key(one)));
+        keys.sort_by(|a, b| if self.is_ascending() { a.cmp(b) } else { b.cmp(a) });
+        Ok(keys.get(position).or(keys.last()).map(|key| Blob::text(key.as_bytes())))
     }
 }
 
@@ -112,17 +99,62 @@ impl ResourceOperation for ListSecrets {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
         let (prefix, limit) = (&secrets_prefix(&call.scope), API.page_size(request.max_results)?);
-        // Only the order of the store's keys lets a page read from its token on.
         let page = if request.is_by_name() && request.is_ascending() {
             let query = ListQuery { prefix, name_prefix: "", token: request.next_token.as_deref(), limit };
             list(ctx.store(), call, query, |record| request.matches(record)).await?
         } else {
-            request.page_of(ctx.store().all(call, prefix).await?, limit)
+            let token = request.sorted_token(ctx, call).await?;
+            let is_descending = !request.is_ascending();
+            let query = SortedQuery { prefixes: &[prefix], token: token.as_deref(), limit, is_descending };
+            let sort_key = |record: &SecretRecord, _: &[u8]| request.matches(record).then(|| request.sort_key(record));
+            ctx.listings.page(ctx.store(), call, query, sort_key).await?
         };
         let Page { items, next } = page.ok_or_else(|| API.invalid_token())?;
         let secrets: Vec<Secret> = items.into_iter().map(|record| Secret::new(&call.scope, record)).collect();
         let items =
             try_join_all(secrets.iter().map(|secret| describe(ctx, call, secret, "SecretVersionsToStages"))).await?;
         Ok(API.page_response("SecretList", Page { items, next }, |description| description))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use breakwater_kms_contract::{Keys, KmsNodes, record};
+    use breakwater_resources::Blob;
+    use breakwater_service_testkit::TestNode;
+    use serde_json::{Value, json};
+    use std::sync::Arc;
+
+    /// Lists the rest in pages of one, and joins the names.
+    async fn names(node: &TestNode, mut request: Value) -> String {
+        let mut names = String::new();
+        request["MaxResults"] = 1.into();
+        loop {
+            let mut page = node.invoke("secretsmanager", "ListSecrets", request.clone()).await.unwrap();
+            names.extend(page["SecretList"][0]["Name"].as_str());
+            request["NextToken"] = page["NextToken"].take();
+            if request["NextToken"].is_null() {
+                return names;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn pages_keep_their_order_and_accept_the_positions_of_earlier_releases() {
+        let node = TestNode::start().await.unwrap();
+        let platform = &node.platform;
+        let nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None);
+        let mirror = platform.mirror(record::PREFIX);
+        let keys = Keys::new(mirror, nodes, platform.meta.clone(), platform.region.clone(), platform.clock.clone());
+        crate::start(platform, Arc::new(keys), Default::default(), ([127, 0, 0, 1], 0).into());
+        for name in ["c", "a", "e", "b", "d"] {
+            node.clock.advance_ms(1_000);
+            node.invoke("secretsmanager", "CreateSecret", json!({"Name": name})).await.unwrap();
+        }
+        assert_eq!(names(&node, json!({})).await, "dbeac");
+        assert_eq!(names(&node, json!({"SortOrder": "asc"})).await, "caebd");
+        assert_eq!(names(&node, json!({"SortBy": "name", "SortOrder": "desc"})).await, "edcba");
+        assert_eq!(names(&node, json!({"NextToken": Blob::text(b"1")})).await, "eac");
+        assert_eq!(names(&node, json!({"NextToken": Blob::text(b"9")})).await, "");
     }
 }

@@ -3,7 +3,7 @@
 use crate::tasks::{DeleteSecrets, RotateSecrets};
 use crate::{Context, Functions, SERVICE};
 use breakwater_kms_contract::Keys;
-use breakwater_resources::Platform;
+use breakwater_resources::{Platform, SortedListings};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,8 +11,17 @@ use std::sync::Arc;
 pub fn start(platform: &Platform, keys: Arc<Keys>, functions: Functions, front: SocketAddr) -> Arc<Context> {
     let (meta, clock) = (platform.meta.clone(), platform.clock.clone());
     let (formats, databases) = (platform.formats.clone(), Default::default());
-    let context = Arc::new(Context { keys, meta, clock, formats, functions, front, databases });
-    platform.tasks.spawn(DeleteSecrets(context.clone()));
+    let context = Arc::new(Context {
+        keys,
+        meta,
+        clock,
+        formats,
+        functions,
+        front,
+        databases,
+        listings: SortedListings::default(),
+    });
+    platform.tasks.spawn(DeleteSecrets::new(platform.clock.clone()));
     platform.tasks.spawn(RotateSecrets(context.clone()));
     platform.mount(&SERVICE, &context);
     context

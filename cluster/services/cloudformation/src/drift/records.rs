@@ -4,6 +4,7 @@ use crate::prelude::*;
 use breakwater_meta::prefix_end;
 use breakwater_resources::StoredCaller;
 use breakwater_types::Scope;
+use futures::future::try_join_all;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -86,9 +87,10 @@ impl DriftSummary {
         Ok(ctx.store().find(call, summary_key(stack)).await?.map(|stored| stored.record).unwrap_or_default())
     }
 
-    /// By the id of each stack that has been checked.
-    pub async fn read_all(ctx: &Context, call: &Call) -> Result<BTreeMap<String, DriftSummary>, AwsError> {
-        Ok(ctx.store().all_with_names(call, &summaries_prefix(&call.scope)).await?.into_iter().collect())
+    /// By the id of each of these stacks.
+    pub async fn read_each(ctx: &Context, call: &Call, stacks: &[Stack]) -> Result<BTreeMap<String, Self>, AwsError> {
+        let summaries = try_join_all(stacks.iter().map(|stack| Self::read(ctx, call, stack))).await?;
+        Ok(stacks.iter().map(|stack| stack.id.clone()).zip(summaries).collect())
     }
 
     /// The stack's `DriftInformation`. Resources that were replaced or removed since their check don't count.

@@ -4,7 +4,6 @@ use super::STORE_TIMEOUT;
 use crate::clusters::delete_nodes;
 use crate::prelude::*;
 use breakwater_dax_contract::CLUSTERS;
-use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Pass, Task, TaskError};
 use std::time::Duration;
@@ -19,18 +18,17 @@ impl Task for CollectOrphans {
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
         for nodes in pass.decode_all(&self.0.hosts.clusters.scan_prefix(CLUSTERS)) {
-            pass.process("task.dax_orphan", nodes.id(), collect(&self.0, &nodes)).await;
+            pass.process("task.dax_orphan", nodes.id(), collect(&self.0, pass, &nodes)).await;
         }
         Ok(())
     }
 }
 
-async fn collect(ctx: &Context, nodes: &Versioned<ClusterRecord>) -> Result<(), TaskError> {
+async fn collect(ctx: &Context, pass: &Pass, nodes: &Versioned<ClusterRecord>) -> Result<(), TaskError> {
     let owner = ctx.meta.get(&nodes.record.owner, Instant::now() + STORE_TIMEOUT).await?;
     let owner = owner.map(|entry| from_stored::<ClusterConfig>(&entry.value)).transpose().map_err(TaskError::Other)?;
     if owner.is_none_or(|owner| owner.id != nodes.record.id) {
-        let txn = Txn { compares: vec![nodes.unchanged()], success: delete_nodes(nodes), failure: vec![] };
-        ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?;
+        pass.write_if_unchanged(nodes, delete_nodes(nodes)).await?;
     }
     Ok(())
 }

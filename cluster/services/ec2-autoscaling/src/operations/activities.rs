@@ -2,6 +2,7 @@
 
 use crate::context::given;
 use crate::prelude::*;
+use breakwater_resources::SortedQuery;
 use std::collections::BTreeSet;
 
 pub const OPERATIONS: Operations = &[resource_entry::<DescribeScalingActivities>().refuses(&["Filters"], API.invalid)];
@@ -30,21 +31,23 @@ impl ResourceOperation for DescribeScalingActivities {
             None => format!("{}/{ACTIVITIES}", call.scope.key_prefix()),
         };
         let existing: BTreeSet<String> = groups.iter().map(Group::id).collect();
-        let mut activities = ctx.store().all::<Activity>(call, prefix.as_bytes()).await?;
-        activities.retain(|activity| {
-            (request.include_deleted_groups || existing.contains(&activity.group_id))
+        let newest_first = |activity: &Activity, _: &[u8]| {
+            let is_requested = (request.include_deleted_groups || existing.contains(&activity.group_id))
                 && name.is_none_or(|name| name == activity.group_name)
-                && (ids.is_empty() || ids.contains(&activity.id))
-        });
-        let describe = |activity: Activity| {
+                && (ids.is_empty() || ids.contains(&activity.id));
+            let age = i64::MAX - activity.started_unix_ms.max(0);
+            is_requested.then(|| format!("{age:016x}{:016x}{}", u64::MAX - activity.number, activity.group_id))
+        };
+        let limit = API.page_size(request.max_records)?;
+        let token = given(&request.next_token);
+        let query = SortedQuery { prefixes: &[prefix.as_bytes()], token, limit, is_descending: false };
+        let page = ctx.listings.page(ctx.store(), call, query, newest_first).await?;
+        Ok(API.page_response("Activities", page.ok_or_else(|| API.invalid_token())?, |activity| {
             let mut description = activity.describe(&call.scope);
             if !existing.contains(&activity.group_id) {
                 description["AutoScalingGroupState"] = "Deleted".into();
             }
-            // The newest comes first.
-            let (age, position) = (i64::MAX - activity.started_unix_ms.max(0), u64::MAX - activity.number);
-            (format!("{age:016x}{position:016x}{}", activity.group_id), description)
-        };
-        PageRequest(request.next_token, request.max_records).respond("Activities", activities.into_iter().map(describe))
+            description
+        }))
     }
 }

@@ -95,7 +95,7 @@ pub(crate) fn start(ctx: &Arc<Context>) -> InstanceRequests {
     platform.tasks.spawn(tasks::RunOperations(ctx.clone()));
     platform.tasks.spawn(tasks::MonitorEnvironments(ctx.clone()));
     platform.tasks.spawn(tasks::PublishHealth { ctx: ctx.clone(), batcher: Batcher::start(sender) });
-    platform.tasks.spawn(tasks::ExpireTerminated(ctx.clone()));
+    platform.tasks.spawn(tasks::ExpireTerminated::new(platform.clock.clone()));
     platform.route(logs::PATH, Arc::new(logs::Downloads(ctx.clone())));
     InstanceRequests(ctx.clone())
 }

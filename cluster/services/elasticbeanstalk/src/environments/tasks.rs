@@ -9,7 +9,7 @@ use crate::events::Severity;
 use breakwater_aws::AwsError;
 use breakwater_meta::{Mirror, Op};
 use breakwater_metrics::{Batcher, Datum, MetricName, Stats, Unit};
-use breakwater_resources::{Pass, Task, TaskError, Versioned};
+use breakwater_resources::{Expire, Expiring, Pass, Task, TaskError, Versioned};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,20 +138,14 @@ impl Task for PublishHealth {
     }
 }
 
-pub struct ExpireTerminated(pub Arc<Context>);
+pub type ExpireTerminated = Expire<Environment>;
 
-impl Task for ExpireTerminated {
-    const NAME: &'static str = "elasticbeanstalk.expire_terminated_environments";
+impl Expiring for Environment {
+    const TASK: &'static str = "elasticbeanstalk.expire_terminated_environments";
+    const PREFIX: &'static str = TERMINATED;
     const INTERVAL: Duration = Duration::from_secs(300);
-    type State = ();
 
-    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let mut terminated = pass.scan::<Environment>(TERMINATED);
-        while let Some((_, stored)) = terminated.next().await? {
-            if self.0.now_ms() - stored.record.updated_unix_ms > TERMINATED_RETENTION_MS {
-                pass.write_if_unchanged(&stored, vec![stored.delete()]).await?;
-            }
-        }
-        Ok(())
+    fn has_expired(&self, now_unix_ms: i64) -> bool {
+        now_unix_ms - self.updated_unix_ms > TERMINATED_RETENTION_MS
     }
 }

@@ -1,14 +1,13 @@
 //! Deletes keys whose waiting period is over, with their aliases and grants.
 
-use super::{REQUEST_TIMEOUT, due_keys};
+use super::due_keys;
 use crate::context::Context;
 use breakwater_kms_contract::record::{self, KeyRecord};
-use breakwater_meta::{Op, Txn, prefix_end};
+use breakwater_meta::{Op, prefix_end};
 use breakwater_resources::{Pass, Task, TaskError, Versioned};
 use breakwater_types::AccountId;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 pub struct DeleteKeys(pub Arc<Context>);
 
@@ -20,19 +19,18 @@ impl Task for DeleteKeys {
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
         let now = self.0.clock.unix_s();
         for (account, key) in due_keys(&self.0, pass, |key| key.deletion_unix_s.is_some_and(|due| due <= now)) {
-            pass.process("task.key", key.id(), delete(&self.0, &account, &key)).await;
+            pass.process("task.key", key.id(), delete(&self.0, pass, &account, &key)).await;
         }
         Ok(())
     }
 }
 
-async fn delete(ctx: &Context, account: &AccountId, key: &Versioned<KeyRecord>) -> Result<(), TaskError> {
+async fn delete(ctx: &Context, pass: &Pass, account: &AccountId, key: &Versioned<KeyRecord>) -> Result<(), TaskError> {
     let grants = record::grants_prefix(account, &key.record.id);
     let mut success = vec![key.delete(), Op::DeleteRange { end: prefix_end(&grants), start: grants }];
     let aliases = ctx.keys.aliases(account).into_iter().filter(|(_, alias)| alias.key == key.record.id);
     success.extend(aliases.map(|(name, _)| Op::Delete { key: record::alias_key(account, &name) }));
-    let txn = Txn { compares: vec![key.unchanged()], success, failure: vec![] };
-    if ctx.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await?.succeeded {
+    if pass.write(vec![key.unchanged()], success).await? {
         tracing::info!(key = %key.record.id, "deleted key after its waiting period");
     }
     Ok(())

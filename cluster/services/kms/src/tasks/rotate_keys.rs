@@ -3,7 +3,6 @@
 use super::{REQUEST_TIMEOUT, due_keys};
 use crate::context::Context;
 use breakwater_kms_contract::record::{KeyRecord, MaterialRecord};
-use breakwater_meta::Txn;
 use breakwater_resources::{Pass, Task, TaskError, Versioned, put};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,20 +21,17 @@ impl Task for RotateKeys {
             key.rotation_days > 0 && key.next_rotation_unix_s <= now && key.is_enabled && key.deletion_unix_s.is_none()
         };
         for (_, key) in due_keys(&self.0, pass, is_due) {
-            pass.process("task.key", key.id(), rotate(&self.0, &key)).await;
+            pass.process("task.key", key.id(), rotate(&self.0, pass, &key)).await;
         }
         Ok(())
     }
 }
 
-async fn rotate(ctx: &Context, stored: &Versioned<KeyRecord>) -> Result<(), TaskError> {
+async fn rotate(ctx: &Context, pass: &Pass, stored: &Versioned<KeyRecord>) -> Result<(), TaskError> {
     let (mut key, now) = (stored.record.clone(), ctx.clock.unix_s());
     let number = key.materials.len() as u32;
     let (sealed, _) = ctx.keys.generate(key.id, number, key.spec, Instant::now() + REQUEST_TIMEOUT).await?;
     key.materials.push(MaterialRecord { sealed, since_unix_s: now, on_demand: false });
     key.next_rotation_unix_s = now + i64::from(key.rotation_days) * 86_400;
-    let txn =
-        Txn { compares: vec![stored.unchanged()], success: vec![put(stored.key.clone(), &key)?], failure: vec![] };
-    ctx.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await?;
-    Ok(())
+    pass.write_if_unchanged(stored, vec![put(stored.key.clone(), &key)?]).await
 }

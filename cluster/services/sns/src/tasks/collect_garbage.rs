@@ -3,14 +3,11 @@
 use crate::fifo::{DEDUPLICATION_MS, RecentMessage};
 use crate::prelude::*;
 use crate::record::{DEDUPLICATION, DELIVERIES, MESSAGES, Message};
-use breakwater_meta::Txn;
 use breakwater_resources::{Pass, Task, TaskError};
 use std::time::Duration;
-use tokio::time::Instant;
 
 const MESSAGE_AGE_MS_MIN: i64 = 5_000;
 const BATCH_MAX: usize = 1_000;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct CollectGarbage(pub Arc<Context>);
 
@@ -33,7 +30,7 @@ impl Task for CollectGarbage {
         let success: Vec<Op> =
             delivered.map(|message| message.delete()).chain(expired.map(Versioned::delete)).take(BATCH_MAX).collect();
         if !success.is_empty() {
-            self.0.meta.txn(Txn { success, ..Txn::default() }, Instant::now() + WRITE_TIMEOUT).await?;
+            pass.write(vec![], success).await?;
         }
         Ok(())
     }

@@ -1,40 +1,26 @@
 //! Deletes parameters whose Expiration policy is due.
 
-use crate::context::Context;
 use crate::parameters::record::ParameterRecord;
-use breakwater_meta::Txn;
-use breakwater_resources::{Pass, Task, TaskError};
-use std::sync::Arc;
+use breakwater_meta::Op;
+use breakwater_resources::{Expire, Expiring, Versioned};
+use breakwater_types::Scope;
 use std::time::Duration;
-use tokio::time::Instant;
 
-const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+pub type ExpireParameters = Expire<ParameterRecord>;
 
-pub struct ExpireParameters(pub Arc<Context>);
-
-impl Task for ExpireParameters {
-    const NAME: &'static str = "ssm.expire_parameters";
+impl Expiring for ParameterRecord {
+    const TASK: &'static str = "ssm.expire_parameters";
+    const PREFIX: &'static str = "ssm/parameter/";
     const INTERVAL: Duration = Duration::from_secs(30);
-    type State = ();
+    const FAULT_POINT: &'static str = "task.parameter";
+    const LOGS_DELETION: bool = true;
 
-    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let now = self.0.clock.unix_s();
-        let mut parameters = pass.scan::<ParameterRecord>("ssm/parameter/");
-        while let Some((scope, stored)) = parameters.next().await? {
-            if !stored.record.is_expired(now) {
-                continue;
-            }
-            let delete = async {
-                let success = vec![stored.delete(), stored.record.delete_versions(&scope)];
-                let txn = Txn { compares: vec![stored.unchanged()], success, failure: vec![] };
-                if self.0.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?.succeeded {
-                    tracing::info!(parameter = stored.record.name, "deleted expired parameter");
-                }
-                Ok(())
-            };
-            pass.process("task.parameter", stored.id(), delete).await;
-        }
-        Ok(())
+    fn has_expired(&self, now_unix_ms: i64) -> bool {
+        self.is_expired(now_unix_ms / 1_000)
+    }
+
+    fn deletion(stored: &Versioned<ParameterRecord>, scope: &Scope) -> Vec<Op> {
+        vec![stored.delete(), stored.record.delete_versions(scope)]
     }
 }
 
@@ -53,7 +39,7 @@ mod tests {
             node.invoke("ssm", "PutParameter", request).await.unwrap();
         }
         node.put(PARAMETER.key(&node.scope, "/damaged"), vec![0xff]).await.unwrap();
-        let status = node.run_once(&ExpireParameters(context)).await.unwrap();
+        let status = node.run_once(&ExpireParameters::new(context.clock.clone())).await.unwrap();
         assert_eq!(status.unreadable_records.len(), 1);
         for (name, exists) in [("/expired", false), ("/valid", true)] {
             let record = node.get::<ParameterRecord>(&PARAMETER.key(&node.scope, name)).await.unwrap();
