@@ -2,11 +2,9 @@
 
 use breakwater_aws::{AwsError, Call};
 use breakwater_meta::{Compare, MetaClient, Op};
-use breakwater_resources::{Pass, Store, Task, TaskError, put};
-use breakwater_types::SharedClock;
+use breakwater_resources::{Expire, Expiring, Platform, Store, Task, put};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::time::Duration;
 
 const TOKEN_CHARS_MAX: usize = 64;
 const RETENTION_MS: i64 = 24 * 3_600_000;
@@ -55,22 +53,15 @@ impl ClientToken {
     }
 }
 
-pub struct ExpireClientTokens {
-    pub clock: SharedClock,
+impl Expiring for TokenRecord {
+    const TASK: &'static str = "ec2.expire_client_tokens";
+    const PREFIX: &'static str = "ec2/client-token/";
+
+    fn has_expired(&self, now_unix_ms: i64) -> bool {
+        self.created_unix_ms + RETENTION_MS < now_unix_ms
+    }
 }
 
-impl Task for ExpireClientTokens {
-    const NAME: &'static str = "ec2.expire_client_tokens";
-    const INTERVAL: Duration = Duration::from_secs(3_600);
-    type State = ();
-
-    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let mut tokens = pass.scan::<TokenRecord>("ec2/client-token/");
-        while let Some((_, token)) = tokens.next().await? {
-            if token.record.created_unix_ms + RETENTION_MS < self.clock.unix_ms() {
-                pass.write_if_unchanged(&token, vec![token.delete()]).await?;
-            }
-        }
-        Ok(())
-    }
+pub fn expiry(platform: &Platform) -> impl Task + use<> {
+    Expire::<TokenRecord>::new(platform.clock.clone())
 }

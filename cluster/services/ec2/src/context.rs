@@ -6,7 +6,7 @@ use breakwater_compute_contract::{Failure, NodeRequest, PREFIX, Response, View};
 use breakwater_kms_contract::Keys;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_message, from_stored, node_key, to_stored};
-use breakwater_resources::Platform;
+use breakwater_resources::{Platform, SortedListings};
 use breakwater_transport::Kind;
 use breakwater_types::NodeName;
 use futures::future::BoxFuture;
@@ -48,6 +48,7 @@ pub struct Context {
     pub(crate) parts: Parts,
     /// It may be behind. Operations read through [`Context::read`].
     pub(crate) view: View,
+    pub(crate) listings: SortedListings<Vec<String>>,
     /// Held during a transaction, so that those of one node queue instead of conflicting.
     pub(crate) writer: tokio::sync::Mutex<()>,
 }
@@ -60,7 +61,14 @@ impl Context {
 
     pub(crate) fn new(platform: Arc<Platform>, settings: Settings, parts: Parts) -> Context {
         let view = View { mirror: platform.mirror(PREFIX) };
-        Context { platform, settings, parts, view, writer: tokio::sync::Mutex::default() }
+        Context {
+            platform,
+            settings,
+            parts,
+            view,
+            listings: SortedListings::default(),
+            writer: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) async fn call_node<T: DeserializeOwned>(

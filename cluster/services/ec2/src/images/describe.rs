@@ -3,7 +3,6 @@
 use super::record::{Image, ImageState};
 use super::{catalog, find, get, get_own};
 use crate::errors::{invalid_value, missing};
-use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation};
 use crate::store::Store;
 use crate::{ec2_operation, kinds};
@@ -14,37 +13,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const IDS_MAX: usize = 1_000;
-
-const FILTERS: FilterPaths = &[
-    ("architecture", "Architecture"),
-    ("block-device-mapping.delete-on-termination", "BlockDeviceMappings.Ebs.DeleteOnTermination"),
-    ("block-device-mapping.device-name", "BlockDeviceMappings.DeviceName"),
-    ("block-device-mapping.encrypted", "BlockDeviceMappings.Ebs.Encrypted"),
-    ("block-device-mapping.snapshot-id", "BlockDeviceMappings.Ebs.SnapshotId"),
-    ("block-device-mapping.volume-size", "BlockDeviceMappings.Ebs.VolumeSize"),
-    ("block-device-mapping.volume-type", "BlockDeviceMappings.Ebs.VolumeType"),
-    ("boot-mode", "BootMode"),
-    ("creation-date", "CreationDate"),
-    ("description", "Description"),
-    ("ena-support", "EnaSupport"),
-    ("hypervisor", "Hypervisor"),
-    ("image-id", "ImageId"),
-    ("image-type", "ImageType"),
-    ("is-public", "Public"),
-    ("manifest-location", "ImageLocation"),
-    ("name", "Name"),
-    ("owner-alias", "ImageOwnerAlias"),
-    ("owner-id", "OwnerId"),
-    ("platform", "Platform"),
-    ("platform-details", "PlatformDetails"),
-    ("product-code", "ProductCodes.ProductCodeId"),
-    ("root-device-name", "RootDeviceName"),
-    ("root-device-type", "RootDeviceType"),
-    ("source-instance-id", "SourceInstanceId"),
-    ("sriov-net-support", "SriovNetSupport"),
-    ("state", "State"),
-    ("virtualization-type", "VirtualizationType"),
-];
 
 fn describe_mappings(image: &Image) -> Value {
     let mappings = image.mappings.iter().map(|(device, ebs)| {
@@ -144,9 +112,8 @@ impl Ec2Operation for DescribeImages {
             }
             images.extend(store.all::<Image>()?);
         }
-        let accepted = images.iter().filter(|image| request.accepts(image));
-        let described = accepted.map(|image| Ok((image.id.clone(), describe(&store, image)?)));
-        op.page("Images", described.collect::<Result<_, AwsError>>()?, FILTERS)
+        let accepted = images.iter().filter(|image| request.accepts(image)).map(|image| (image.id.clone(), image));
+        op.page_of("Images", accepted.collect(), |image| describe(&store, image))
     }
 }
 

@@ -187,7 +187,7 @@ impl Ec2Operation for DescribeImportImageTasks {
     ec2_operation!(DescribeImportImageTasks, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("ImportImageTasks", &request.import_task_ids, &[("task-state", "Status")], describe).await
+        op.describe("ImportImageTasks", &request.import_task_ids, describe).await
     }
 }
 

@@ -43,7 +43,7 @@ impl Ec2Operation for DescribeInstanceCreditSpecifications {
                 all.push((instance.id.clone(), json!({"InstanceId": instance.id, "CpuCredits": credits})));
             }
         }
-        op.page("InstanceCreditSpecifications", all, &[("instance-id", "InstanceId")])
+        op.page("InstanceCreditSpecifications", all)
     }
 }
 

@@ -196,13 +196,7 @@ impl Ec2Operation for DescribeKeyPairs {
                 ids.push((*by_name.get(name).ok_or_else(|| not_found(name))?).clone());
             }
         }
-        let paths = &[
-            ("fingerprint", "KeyFingerprint"),
-            ("key-name", "KeyName"),
-            ("key-pair-id", "KeyPairId"),
-            ("key-type", "KeyType"),
-        ];
-        op.describe("KeyPairs", &ids, paths, |store, pair: &KeyPair| {
+        op.describe("KeyPairs", &ids, |store, pair: &KeyPair| {
             Ok(json!({
                 "KeyPairId": pair.id,
                 "KeyName": pair.name,

@@ -276,7 +276,6 @@ impl Ec2Operation for DescribeIamInstanceProfileAssociations {
         }
         all.retain(|(_, one)| ids.is_empty() || ids.contains(&one.association_id));
         let described = all.iter().map(|(id, one)| Ok((id.clone(), describe(&store, id, one, "associated")?)));
-        let paths = &[("instance-id", "InstanceId"), ("state", "State")];
-        op.page("IamInstanceProfileAssociations", described.collect::<Result<_, AwsError>>()?, paths)
+        op.page("IamInstanceProfileAssociations", described.collect::<Result<_, AwsError>>()?)
     }
 }

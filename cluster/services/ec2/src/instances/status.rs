@@ -88,21 +88,10 @@ impl Ec2Operation for DescribeInstanceStatus {
                 "SystemStatus": system.describe(),
                 "InstanceStatus": own.describe(),
             });
-            (instance.id.clone(), status)
+            Ok(status)
         };
         let listed = instances.iter().filter(|instance| request.include_all_instances || is_running(instance));
-        let paths = &[
-            ("availability-zone", "AvailabilityZone"),
-            ("availability-zone-id", "AvailabilityZoneId"),
-            ("event.code", "Events.Code"),
-            ("instance-state-code", "InstanceState.Code"),
-            ("instance-state-name", "InstanceState.Name"),
-            ("instance-status.reachability", "InstanceStatus.Details.Status"),
-            ("instance-status.status", "InstanceStatus.Status"),
-            ("system-status.reachability", "SystemStatus.Details.Status"),
-            ("system-status.status", "SystemStatus.Status"),
-        ];
-        op.page("InstanceStatuses", listed.map(describe).collect(), paths)
+        op.page_of("InstanceStatuses", listed.map(|instance| (instance.id.clone(), instance)).collect(), describe)
     }
 }
 

@@ -153,27 +153,7 @@ impl Ec2Operation for DescribeInstanceTypes {
             return Err(AwsError::client("InvalidInstanceType", message));
         }
         let named = InstanceType::all().filter(|one| names.is_empty() || names.contains(&one.name()));
-        let paths = &[
-            ("auto-recovery-supported", "AutoRecoverySupported"),
-            ("bare-metal", "BareMetal"),
-            ("burstable-performance-supported", "BurstablePerformanceSupported"),
-            ("current-generation", "CurrentGeneration"),
-            ("ebs-info.ebs-optimized-support", "EbsInfo.EbsOptimizedSupport"),
-            ("ebs-info.encryption-support", "EbsInfo.EncryptionSupport"),
-            ("free-tier-eligible", "FreeTierEligible"),
-            ("hibernation-supported", "HibernationSupported"),
-            ("instance-storage-supported", "InstanceStorageSupported"),
-            ("instance-type", "InstanceType"),
-            ("memory-info.size-in-mib", "MemoryInfo.SizeInMiB"),
-            ("processor-info.supported-architecture", "ProcessorInfo.SupportedArchitectures"),
-            ("supported-root-device-type", "SupportedRootDeviceTypes"),
-            ("supported-usage-class", "SupportedUsageClasses"),
-            ("supported-virtualization-type", "SupportedVirtualizationTypes"),
-            ("vcpu-info.default-cores", "VCpuInfo.DefaultCores"),
-            ("vcpu-info.default-threads-per-core", "VCpuInfo.DefaultThreadsPerCore"),
-            ("vcpu-info.default-vcpus", "VCpuInfo.DefaultVCpus"),
-        ];
-        op.page("InstanceTypes", named.map(|one| (one.name(), one.describe())).collect(), paths)
+        op.page("InstanceTypes", named.map(|one| (one.name(), one.describe())).collect())
     }
 }
 
@@ -204,7 +184,7 @@ impl Ec2Operation for DescribeInstanceTypeOfferings {
                 offerings.push((format!("{name}/{location}"), offering));
             }
         }
-        op.page("InstanceTypeOfferings", offerings, &[("instance-type", "InstanceType"), ("location", "Location")])
+        op.page("InstanceTypeOfferings", offerings)
     }
 }
 

@@ -165,8 +165,7 @@ impl Ec2Operation for DescribeLaunchTemplates {
             return Err(name_not_found(name));
         }
         all.retain(|one| (ids.is_empty() && names.is_empty()) || ids.contains(&one.id) || names.contains(&one.name));
-        let described = all.iter().map(|template| Ok((template.id.clone(), describe(&store, template)?)));
-        let paths = &[("create-time", "CreateTime"), ("launch-template-name", "LaunchTemplateName")];
-        op.page("LaunchTemplates", described.collect::<Result<_, AwsError>>()?, paths)
+        let named = all.iter().map(|template| (template.id.clone(), template));
+        op.page_of("LaunchTemplates", named.collect(), |template| describe(&store, template))
     }
 }

@@ -3,7 +3,6 @@
 use super::data::validated;
 use super::record::{DEFAULT, LATEST, LaunchTemplate, TemplateName, TemplateVersion};
 use crate::errors::{invalid_value, missing};
-use crate::filters::FilterPaths;
 use crate::instances::{given, resolve_image_id};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
@@ -16,17 +15,6 @@ use std::collections::BTreeMap;
 /// One transaction deletes a template with all its versions.
 const VERSIONS_MAX: usize = 500;
 const VERSIONS_PER_REQUEST_MAX: usize = 200;
-
-const FILTERS: FilterPaths = &[
-    ("create-time", "CreateTime"),
-    ("ebs-optimized", "LaunchTemplateData.EbsOptimized"),
-    ("http-endpoint", "LaunchTemplateData.MetadataOptions.HttpEndpoint"),
-    ("http-tokens", "LaunchTemplateData.MetadataOptions.HttpTokens"),
-    ("iam-instance-profile", "LaunchTemplateData.IamInstanceProfile.Arn"),
-    ("image-id", "LaunchTemplateData.ImageId"),
-    ("instance-type", "LaunchTemplateData.InstanceType"),
-    ("is-default-version", "DefaultVersion"),
-];
 
 /// Stores the version. The caller stores the template.
 pub fn add_version(
@@ -209,10 +197,12 @@ impl Ec2Operation for DescribeLaunchTemplateVersions {
                 if range.contains(&version.number) {
                     // The newest version comes first.
                     let order = format!("{}/{:019}", template.id, i64::MAX - version.number);
-                    all.insert(order, describe(template, &version, request.resolve_alias)?);
+                    all.insert(order, (template, version));
                 }
             }
         }
-        op.page("LaunchTemplateVersions", all.into_iter().collect(), FILTERS)
+        op.page_of("LaunchTemplateVersions", all.into_iter().collect(), |(template, version)| {
+            describe(template, &version, request.resolve_alias)
+        })
     }
 }

@@ -4,7 +4,6 @@ use super::permissions::{ICMP, ICMPV6, TCP, UDP, parse_ports, parse_protocol};
 use super::vpcs::VpcRequest;
 use super::{VPC_KEY, association_not_found, cidr, different_networks, first, given, quotas, select, tag_list, target};
 use crate::errors::{dependency_violation, invalid_combination, invalid_value, missing};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -214,33 +213,13 @@ pub struct DescribeRequest {
     network_acl_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("association.association-id", "Associations.NetworkAclAssociationId"),
-    ("association.network-acl-id", "Associations.NetworkAclId"),
-    ("association.subnet-id", "Associations.SubnetId"),
-    ("default", "IsDefault"),
-    ("entry.cidr", "Entries.CidrBlock"),
-    ("entry.egress", "Entries.Egress"),
-    ("entry.icmp.code", "Entries.IcmpTypeCode.Code"),
-    ("entry.icmp.type", "Entries.IcmpTypeCode.Type"),
-    ("entry.ipv6-cidr", "Entries.Ipv6CidrBlock"),
-    ("entry.port-range.from", "Entries.PortRange.From"),
-    ("entry.port-range.to", "Entries.PortRange.To"),
-    ("entry.protocol", "Entries.Protocol"),
-    ("entry.rule-action", "Entries.RuleAction"),
-    ("entry.rule-number", "Entries.RuleNumber"),
-    ("network-acl-id", "NetworkAclId"),
-    ("owner-id", "OwnerId"),
-    ("vpc-id", "VpcId"),
-];
-
 pub struct DescribeNetworkAcls;
 
 impl Ec2Operation for DescribeNetworkAcls {
     ec2_operation!(DescribeNetworkAcls, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("NetworkAcls", &request.network_acl_ids, FILTERS, describe).await
+        op.describe("NetworkAcls", &request.network_acl_ids, describe).await
     }
 }
 

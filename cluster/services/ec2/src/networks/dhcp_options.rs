@@ -3,7 +3,6 @@
 use super::vpcs::{self, NO_DHCP_OPTIONS, VpcDetails};
 use super::{excerpt, first, quotas, tag_list};
 use crate::errors::{dependency_violation, invalid_value, missing};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -150,20 +149,13 @@ pub struct DescribeRequest {
     dhcp_options_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("dhcp-options-id", "DhcpOptionsId"),
-    ("key", "DhcpConfigurations.Key"),
-    ("owner-id", "OwnerId"),
-    ("value", "DhcpConfigurations.Values.Value"),
-];
-
 pub struct DescribeDhcpOptions;
 
 impl Ec2Operation for DescribeDhcpOptions {
     ec2_operation!(DescribeDhcpOptions, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("DhcpOptions", &request.dhcp_options_ids, FILTERS, describe).await
+        op.describe("DhcpOptions", &request.dhcp_options_ids, describe).await
     }
 }
 

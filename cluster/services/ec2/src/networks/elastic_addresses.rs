@@ -5,7 +5,6 @@ use super::interfaces::InterfaceDetails;
 use super::{VPC_KEY, association_not_found, cidr, first, found_target, given, instance_interfaces, internet_gateways};
 use super::{public_addresses, quotas, target};
 use crate::errors::{invalid_combination, invalid_value, missing, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -335,18 +334,6 @@ pub struct DescribeRequest {
     public_ips: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("allocation-id", "AllocationId"),
-    ("association-id", "AssociationId"),
-    ("domain", "Domain"),
-    ("instance-id", "InstanceId"),
-    ("network-border-group", "NetworkBorderGroup"),
-    ("network-interface-id", "NetworkInterfaceId"),
-    ("network-interface-owner-id", "NetworkInterfaceOwnerId"),
-    ("private-ip-address", "PrivateIpAddress"),
-    ("public-ip", "PublicIp"),
-];
-
 pub struct DescribeAddresses;
 
 impl Ec2Operation for DescribeAddresses {
@@ -360,7 +347,7 @@ impl Ec2Operation for DescribeAddresses {
                 ids.push(by_public_ip(&store, ip)?.id);
             }
         }
-        op.describe("Addresses", &ids, FILTERS, describe).await
+        op.describe("Addresses", &ids, describe).await
     }
 }
 
@@ -381,7 +368,7 @@ impl Ec2Operation for DescribeAddressesAttribute {
             return Err(invalid_value("The only attribute of an address is domain-name.".to_owned()));
         }
         // No address has a PTR record.
-        op.describe("Addresses", &request.allocation_ids, &[], |_, address: &ElasticAddress| {
+        op.describe("Addresses", &request.allocation_ids, |_, address: &ElasticAddress| {
             Ok(json!({"AllocationId": address.id, "PublicIp": address.address}))
         })
         .await

@@ -4,7 +4,6 @@ use super::balancer_interfaces::{BalancerInterface, REQUESTER, is_balancer_role,
 use super::{Attribute, VPC_KEY, cidr, elastic_addresses, excerpt, flag, given, instance_interfaces, quotas, region};
 use super::{required, resolve_groups, subnets, tag_list, target};
 use crate::errors::{invalid_combination, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -207,7 +206,7 @@ pub fn describe_common(store: &Store<'_>, interface: &NetworkInterface) -> Resul
     }))
 }
 
-fn describe(store: &Store<'_>, interface: &NetworkInterface) -> Result<Value, AwsError> {
+pub fn describe(store: &Store<'_>, interface: &NetworkInterface) -> Result<Value, AwsError> {
     let mut description = describe_common(store, interface)?;
     description["AvailabilityZone"] = json!(store.zone_name(&interface.zone));
     description["AvailabilityZoneId"] = json!(region::zone_id(store, &interface.zone));
@@ -332,48 +331,13 @@ pub struct DescribeRequest {
     network_interface_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("addresses.association.owner-id", "Association.IpOwnerId"),
-    ("addresses.association.public-ip", "Association.PublicIp"),
-    ("addresses.primary", "PrivateIpAddresses.Primary"),
-    ("addresses.private-ip-address", "PrivateIpAddress"),
-    ("association.allocation-id", "Association.AllocationId"),
-    ("association.association-id", "Association.AssociationId"),
-    ("association.ip-owner-id", "Association.IpOwnerId"),
-    ("association.public-dns-name", "Association.PublicDnsName"),
-    ("association.public-ip", "Association.PublicIp"),
-    ("attachment.attachment-id", "Attachment.AttachmentId"),
-    ("attachment.delete-on-termination", "Attachment.DeleteOnTermination"),
-    ("attachment.device-index", "Attachment.DeviceIndex"),
-    ("attachment.instance-id", "Attachment.InstanceId"),
-    ("attachment.instance-owner-id", "Attachment.InstanceOwnerId"),
-    ("attachment.status", "Attachment.Status"),
-    ("availability-zone", "AvailabilityZone"),
-    ("availability-zone-id", "AvailabilityZoneId"),
-    ("description", "Description"),
-    ("group-id", "Groups.GroupId"),
-    ("group-name", "Groups.GroupName"),
-    ("interface-type", "InterfaceType"),
-    ("mac-address", "MacAddress"),
-    ("network-interface-id", "NetworkInterfaceId"),
-    ("owner-id", "OwnerId"),
-    ("private-dns-name", "PrivateDnsName"),
-    ("private-ip-address", "PrivateIpAddress"),
-    ("requester-id", "RequesterId"),
-    ("requester-managed", "RequesterManaged"),
-    ("source-dest-check", "SourceDestCheck"),
-    ("status", "Status"),
-    ("subnet-id", "SubnetId"),
-    ("vpc-id", "VpcId"),
-];
-
 pub struct DescribeNetworkInterfaces;
 
 impl Ec2Operation for DescribeNetworkInterfaces {
     ec2_operation!(DescribeNetworkInterfaces, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("NetworkInterfaces", &request.network_interface_ids, FILTERS, describe).await
+        op.describe("NetworkInterfaces", &request.network_interface_ids, describe).await
     }
 }
 

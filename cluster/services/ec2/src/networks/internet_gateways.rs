@@ -2,7 +2,6 @@
 
 use super::{first, quotas, tag_list};
 use crate::errors::{dependency_violation, invalid_value};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -89,20 +88,13 @@ pub struct DescribeRequest {
     internet_gateway_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("attachment.state", "Attachments.State"),
-    ("attachment.vpc-id", "Attachments.VpcId"),
-    ("internet-gateway-id", "InternetGatewayId"),
-    ("owner-id", "OwnerId"),
-];
-
 pub struct DescribeInternetGateways;
 
 impl Ec2Operation for DescribeInternetGateways {
     ec2_operation!(DescribeInternetGateways, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("InternetGateways", &request.internet_gateway_ids, FILTERS, describe).await
+        op.describe("InternetGateways", &request.internet_gateway_ids, describe).await
     }
 }
 

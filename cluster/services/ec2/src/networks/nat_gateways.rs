@@ -4,7 +4,6 @@ use super::elastic_addresses::{self, ElasticAddress};
 use super::{VPC_KEY, found_target, given, interfaces, quotas, required, select, tag_list};
 use crate::context::Context;
 use crate::errors::{invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, entry};
 use crate::store::Store;
@@ -191,16 +190,13 @@ pub struct DescribeRequest {
     nat_gateway_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths =
-    &[("nat-gateway-id", "NatGatewayId"), ("state", "State"), ("subnet-id", "SubnetId"), ("vpc-id", "VpcId")];
-
 pub struct DescribeNatGateways;
 
 impl Ec2Operation for DescribeNatGateways {
     ec2_operation!(DescribeNatGateways, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("NatGateways", &request.nat_gateway_ids, FILTERS, describe).await
+        op.describe("NatGateways", &request.nat_gateway_ids, describe).await
     }
 }
 

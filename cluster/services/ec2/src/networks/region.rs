@@ -2,7 +2,6 @@
 
 use super::{default_vpc, excerpt, quotas};
 use crate::errors::invalid_value;
-use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation, entry};
 use crate::store::Store;
 use crate::{Operations, ec2_operation};
@@ -62,20 +61,6 @@ pub struct ZonesRequest {
     zone_ids: Vec<String>,
 }
 
-const ZONE_FILTERS: FilterPaths = &[
-    ("group-name", "GroupName"),
-    ("message", "Messages.Message"),
-    ("network-border-group", "NetworkBorderGroup"),
-    ("opt-in-status", "OptInStatus"),
-    ("parent-zone-id", "ParentZoneId"),
-    ("parent-zone-name", "ParentZoneName"),
-    ("region-name", "RegionName"),
-    ("state", "State"),
-    ("zone-id", "ZoneId"),
-    ("zone-name", "ZoneName"),
-    ("zone-type", "ZoneType"),
-];
-
 pub struct DescribeAvailabilityZones;
 
 impl Ec2Operation for DescribeAvailabilityZones {
@@ -102,7 +87,7 @@ impl Ec2Operation for DescribeAvailabilityZones {
             });
             (zone.to_string(), description)
         });
-        op.page("AvailabilityZones", described.collect(), ZONE_FILTERS)
+        op.page("AvailabilityZones", described.collect())
     }
 }
 
@@ -124,8 +109,7 @@ impl Ec2Operation for DescribeRegions {
         }
         // The endpoint is left out, because it depends on where the client is.
         let description = json!({"RegionName": region, "OptInStatus": OPT_IN_STATUS});
-        let filters = &[("endpoint", "Endpoint"), ("opt-in-status", "OptInStatus"), ("region-name", "RegionName")];
-        op.page("Regions", vec![(region.to_owned(), description)], filters)
+        op.page("Regions", vec![(region.to_owned(), description)])
     }
 }
 

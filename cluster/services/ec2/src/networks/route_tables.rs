@@ -4,7 +4,6 @@ use super::vpcs::VpcRequest;
 use super::{VPC_KEY, association_not_found, different_networks, first, found_target, given, quotas, required};
 use super::{routes, select, target};
 use crate::errors::{dependency_violation, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -160,34 +159,13 @@ pub struct DescribeRequest {
     route_table_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("association.gateway-id", "Associations.GatewayId"),
-    ("association.main", "Associations.Main"),
-    ("association.route-table-association-id", "Associations.RouteTableAssociationId"),
-    ("association.route-table-id", "Associations.RouteTableId"),
-    ("association.subnet-id", "Associations.SubnetId"),
-    ("owner-id", "OwnerId"),
-    ("route-table-id", "RouteTableId"),
-    ("route.destination-cidr-block", "Routes.DestinationCidrBlock"),
-    ("route.destination-ipv6-cidr-block", "Routes.DestinationIpv6CidrBlock"),
-    ("route.destination-prefix-list-id", "Routes.DestinationPrefixListId"),
-    ("route.gateway-id", "Routes.GatewayId"),
-    ("route.instance-id", "Routes.InstanceId"),
-    ("route.nat-gateway-id", "Routes.NatGatewayId"),
-    ("route.origin", "Routes.Origin"),
-    ("route.state", "Routes.State"),
-    ("route.transit-gateway-id", "Routes.TransitGatewayId"),
-    ("route.vpc-peering-connection-id", "Routes.VpcPeeringConnectionId"),
-    ("vpc-id", "VpcId"),
-];
-
 pub struct DescribeRouteTables;
 
 impl Ec2Operation for DescribeRouteTables {
     ec2_operation!(DescribeRouteTables, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("RouteTables", &request.route_table_ids, FILTERS, describe).await
+        op.describe("RouteTables", &request.route_table_ids, describe).await
     }
 }
 

@@ -4,7 +4,6 @@ use super::groups::GroupReference;
 use super::permissions::{self, GroupPair, Permission, Range, is_same, parse_description, protocol_name};
 use super::{VPC_KEY, first, given, quotas, required, tag_list};
 use crate::errors::{invalid_combination, invalid_value, missing};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, entry};
 use crate::store::Store;
@@ -16,6 +15,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 pub const OPERATIONS: Operations = &[
     entry::<Authorize<INGRESS>>(),
@@ -411,8 +411,6 @@ pub struct DescribeRequest {
     security_group_rule_ids: BTreeSet<String>,
 }
 
-const FILTERS: FilterPaths = &[("group-id", "GroupId"), ("security-group-rule-id", "SecurityGroupRuleId")];
-
 pub struct DescribeSecurityGroupRules;
 
 impl Ec2Operation for DescribeSecurityGroupRules {
@@ -420,15 +418,25 @@ impl Ec2Operation for DescribeSecurityGroupRules {
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
         let (store, ids) = (op.read().await?, &request.security_group_rule_ids);
-        let mut all = std::collections::BTreeMap::new();
-        for group in store.all::<SecurityGroup>()? {
-            for rule in group.rules.iter().filter(|rule| ids.is_empty() || ids.contains(&rule.id)) {
-                all.insert(rule.id.clone(), describe(&store, &group, rule)?);
+        let group_of_each_rule = || {
+            let mut all = BTreeMap::new();
+            for group in store.all::<SecurityGroup>()? {
+                let rules = group.rules.into_iter().filter(|rule| ids.is_empty() || ids.contains(&rule.id));
+                all.extend(rules.map(|rule| (rule.id, vec![group.id.clone()])));
             }
-        }
-        if let Some(id) = ids.iter().find(|id| !all.contains_key(*id)) {
-            return Err(kinds::SECURITY_GROUP_RULE.not_found(id));
-        }
-        op.page("SecurityGroupRules", all.into_iter().collect(), FILTERS)
+            match ids.iter().find(|id| !all.contains_key(*id)) {
+                Some(id) => Err(kinds::SECURITY_GROUP_RULE.not_found(id)),
+                None => Ok(all.into_iter().collect()),
+            }
+        };
+        let mut groups = BTreeMap::new();
+        op.page_by_index("SecurityGroupRules", group_of_each_rule, |id, group_ids| {
+            let group: &Option<SecurityGroup> = match groups.entry(group_ids[0].clone()) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => entry.insert(store.find(&group_ids[0])?),
+            };
+            let Some(group) = group else { return Ok(None) };
+            group.rules.iter().find(|rule| rule.id == id).map(|rule| describe(&store, group, rule)).transpose()
+        })
     }
 }

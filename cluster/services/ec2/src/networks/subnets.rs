@@ -2,7 +2,6 @@
 
 use super::{Attribute, acls, cidr, first, flag, given, quotas, region, required, route_tables, select};
 use crate::errors::{dependency_violation, invalid_combination, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, done, entry};
 use crate::store::Store;
@@ -189,37 +188,13 @@ pub struct DescribeRequest {
     subnet_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("availability-zone", "AvailabilityZone"),
-    ("availabilityZone", "AvailabilityZone"),
-    ("availability-zone-id", "AvailabilityZoneId"),
-    ("availabilityZoneId", "AvailabilityZoneId"),
-    ("available-ip-address-count", "AvailableIpAddressCount"),
-    ("cidr", "CidrBlock"),
-    ("cidr-block", "CidrBlock"),
-    ("cidrBlock", "CidrBlock"),
-    ("default-for-az", "DefaultForAz"),
-    ("defaultForAz", "DefaultForAz"),
-    ("enable-dns64", "EnableDns64"),
-    ("ipv6-cidr-block-association.ipv6-cidr-block", "Ipv6CidrBlockAssociationSet.Ipv6CidrBlock"),
-    ("ipv6-native", "Ipv6Native"),
-    ("map-public-ip-on-launch", "MapPublicIpOnLaunch"),
-    ("outpost-arn", "OutpostArn"),
-    ("owner-id", "OwnerId"),
-    ("private-dns-name-options-on-launch.hostname-type", "PrivateDnsNameOptionsOnLaunch.HostnameType"),
-    ("state", "State"),
-    ("subnet-arn", "SubnetArn"),
-    ("subnet-id", "SubnetId"),
-    ("vpc-id", "VpcId"),
-];
-
 pub struct DescribeSubnets;
 
 impl Ec2Operation for DescribeSubnets {
     ec2_operation!(DescribeSubnets, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("Subnets", &request.subnet_ids, FILTERS, describe).await
+        op.describe("Subnets", &request.subnet_ids, describe).await
     }
 }
 

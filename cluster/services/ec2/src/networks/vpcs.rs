@@ -4,7 +4,6 @@ use super::acls::{self, NetworkAcl};
 use super::{Attribute, cidr, default_vpc, excerpt, first, flag, found_target, given, groups, quotas, required};
 use super::{route_tables, select};
 use crate::errors::{dependency_violation, invalid_combination, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
@@ -180,30 +179,13 @@ pub struct DescribeRequest {
     vpc_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("cidr", "CidrBlock"),
-    ("cidr-block", "CidrBlock"),
-    ("cidrBlock", "CidrBlock"),
-    ("cidr-block-association.association-id", "CidrBlockAssociationSet.AssociationId"),
-    ("cidr-block-association.cidr-block", "CidrBlockAssociationSet.CidrBlock"),
-    ("cidr-block-association.state", "CidrBlockAssociationSet.CidrBlockState.State"),
-    ("dhcp-options-id", "DhcpOptionsId"),
-    ("ipv6-cidr-block-association.association-id", "Ipv6CidrBlockAssociationSet.AssociationId"),
-    ("ipv6-cidr-block-association.ipv6-cidr-block", "Ipv6CidrBlockAssociationSet.Ipv6CidrBlock"),
-    ("is-default", "IsDefault"),
-    ("isDefault", "IsDefault"),
-    ("owner-id", "OwnerId"),
-    ("state", "State"),
-    ("vpc-id", "VpcId"),
-];
-
 pub struct DescribeVpcs;
 
 impl Ec2Operation for DescribeVpcs {
     ec2_operation!(DescribeVpcs, DescribeRequest, List);
 
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
-        op.describe("Vpcs", &request.vpc_ids, FILTERS, describe).await
+        op.describe("Vpcs", &request.vpc_ids, describe).await
     }
 }
 

@@ -2,7 +2,6 @@
 
 use super::{Content, SnapshotData};
 use crate::errors::{invalid_combination, invalid_value, unsupported};
-use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation};
 use crate::store::Store;
 use crate::volumes::{required, truncated};
@@ -71,20 +70,6 @@ pub struct DescribeRequest {
     snapshot_ids: Vec<String>,
 }
 
-const FILTERS: FilterPaths = &[
-    ("description", "Description"),
-    ("encrypted", "Encrypted"),
-    ("owner-alias", "OwnerAlias"),
-    ("owner-id", "OwnerId"),
-    ("progress", "Progress"),
-    ("snapshot-id", "SnapshotId"),
-    ("start-time", "StartTime"),
-    ("status", "State"),
-    ("storage-tier", "StorageTier"),
-    ("volume-id", "VolumeId"),
-    ("volume-size", "VolumeSize"),
-];
-
 pub struct DescribeSnapshots;
 
 impl Ec2Operation for DescribeSnapshots {
@@ -95,12 +80,12 @@ impl Ec2Operation for DescribeSnapshots {
         let includes_caller =
             |ids: &[String]| ids.is_empty() || ids.iter().any(|id| id == "self" || id == account.as_str());
         if !includes_caller(&request.owner_ids) || !includes_caller(&request.restorable_by_user_ids) {
-            return op.page("Snapshots", Vec::new(), FILTERS);
+            return op.page("Snapshots", Vec::new());
         }
         let is_settled = |id: &String| !view.get::<Snapshot>(account, id).is_some_and(|one| one.is_pending());
         let all_settled = || request.snapshot_ids.iter().all(is_settled).then_some(());
         view.mirror.until(Instant::now() + SETTLE_TIMEOUT, all_settled).await;
-        op.describe("Snapshots", &request.snapshot_ids, FILTERS, snapshot).await
+        op.describe("Snapshots", &request.snapshot_ids, snapshot).await
     }
 }
 

@@ -1,7 +1,10 @@
 //! The `Filters` of Describe operations, evaluated on the descriptions that they return.
 
+mod paths;
+
 use crate::errors::invalid_value;
 use breakwater_aws::AwsError;
+use paths::Path;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -9,9 +12,8 @@ const FILTERS_MAX: usize = 50;
 const VALUES_MAX: usize = 200;
 const VALUE_CHARS_MAX: usize = 255;
 
-/// A filter's name, and the members that lead to its values in a description, as
-/// `("attachment.instance-id", "Attachments.InstanceId")`. A list on the way matches if any item does.
-pub type FilterPaths = &'static [(&'static str, &'static str)];
+/// A member of a description that has further members for filters. It is removed from the response.
+pub const FILTERS_ONLY: &str = "FiltersOnly";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -23,9 +25,9 @@ pub struct Filter {
 }
 
 enum Subject<'a> {
-    Path(&'static str),
+    Path(Path),
     /// A time, which filters match as `2025-01-31T12:00:00.000Z`.
-    Time(&'static str),
+    Time(Path),
     Tag(&'a str),
     TagKey,
     TagValue,
@@ -41,7 +43,7 @@ enum Symbol {
 pub struct Filters<'a>(Vec<(Subject<'a>, Vec<Vec<Symbol>>)>);
 
 impl<'a> Filters<'a> {
-    pub fn new(filters: &'a [Filter], paths: FilterPaths) -> Result<Filters<'a>, AwsError> {
+    pub fn new(operation: &str, filters: &'a [Filter]) -> Result<Filters<'a>, AwsError> {
         let values = || filters.iter().flat_map(|filter| &filter.values);
         if filters.len() > FILTERS_MAX || values().count() > VALUES_MAX {
             let message = format!("A request has at most {FILTERS_MAX} filters and {VALUES_MAX} filter values.");
@@ -52,10 +54,8 @@ impl<'a> Filters<'a> {
             return Err(AwsError::client("FilterLimitExceeded", message));
         }
         let compile = |filter: &'a Filter| {
-            let path = paths
-                .iter()
-                .find(|(name, _)| *name == filter.name)
-                .map(|(name, path)| if name.ends_with("-time") { Subject::Time(path) } else { Subject::Path(path) });
+            let path = Path::of(operation, &filter.name);
+            let path = path.map(if filter.name.ends_with("-time") { Subject::Time } else { Subject::Path });
             let subject = path.or_else(|| match filter.name.as_str() {
                 "tag-key" => Some(Subject::TagKey),
                 "tag-value" => Some(Subject::TagValue),
@@ -69,18 +69,25 @@ impl<'a> Filters<'a> {
     }
 
     pub fn accept(&self, description: &Value) -> bool {
-        let tags = || ["Tags", "TagSet"].into_iter().filter_map(|name| description[name].as_array()).flatten();
         self.0.iter().all(|(subject, patterns)| {
-            let matches = |text: &str| patterns.iter().any(|pattern| matches(pattern, text));
-            match subject {
-                Subject::Path(path) => any_at(description, path, &matches),
-                Subject::Time(path) => any_at(description, path, &|seconds| {
-                    seconds.parse().is_ok_and(|seconds| matches(&time_text(seconds)))
-                }),
-                Subject::Tag(key) => tags().any(|tag| tag["Key"] == *key && any_at(tag, "Value", &matches)),
-                Subject::TagKey => tags().any(|tag| any_at(tag, "Key", &matches)),
-                Subject::TagValue => tags().any(|tag| any_at(tag, "Value", &matches)),
-            }
+            let matches_text = |text: &str| patterns.iter().any(|pattern| matches(pattern, text));
+            let matches_value = |value: &Value| match value {
+                Value::String(text) => matches_text(text),
+                Value::Bool(_) | Value::Number(_) => matches_text(&value.to_string()),
+                Value::Null | Value::Array(_) | Value::Object(_) => false,
+            };
+            [description, &description[FILTERS_ONLY]].into_iter().any(|members| {
+                let mut tags = ["Tags", "TagSet"].into_iter().filter_map(|name| members[name].as_array()).flatten();
+                match subject {
+                    Subject::Path(path) => path.any(members, &mut |value| matches_value(value)),
+                    Subject::Time(path) => path.any(members, &mut |value| {
+                        value.as_f64().is_some_and(|seconds| matches_text(&time_text(seconds)))
+                    }),
+                    Subject::Tag(key) => tags.any(|tag| tag["Key"] == *key && matches_value(&tag["Value"])),
+                    Subject::TagKey => tags.any(|tag| matches_value(&tag["Key"])),
+                    Subject::TagValue => tags.any(|tag| matches_value(&tag["Value"])),
+                }
+            })
         })
     }
 }
@@ -88,19 +95,6 @@ impl<'a> Filters<'a> {
 fn time_text(unix_s: f64) -> String {
     let unix_ms = (unix_s * 1_000.0).round() as i64;
     breakwater_types::rfc3339(unix_ms / 1_000).replace('Z', &format!(".{:03}Z", unix_ms % 1_000))
-}
-
-fn any_at(value: &Value, path: &str, matches: &dyn Fn(&str) -> bool) -> bool {
-    match value {
-        Value::Null => false,
-        Value::Array(items) => items.iter().any(|item| any_at(item, path, matches)),
-        Value::Object(members) => {
-            let (member, rest) = path.split_once('.').unwrap_or((path, ""));
-            members.get(member).is_some_and(|inner| any_at(inner, rest, matches))
-        }
-        Value::String(text) => matches(text),
-        Value::Bool(_) | Value::Number(_) => matches(&value.to_string()),
-    }
 }
 
 /// `*` and `?` are wildcards unless a backslash precedes them.
@@ -187,13 +181,16 @@ mod tests {
             json!({"Size": 8, "Attachments": [{"InstanceId": "i-1"}], "Tags": [{"Key": "team", "Value": "shop"}]});
         let accepts = |filters: Value| {
             let filters: Vec<Filter> = serde_json::from_value(filters).unwrap();
-            Filters::new(&filters, &[("size", "Size"), ("instance", "Attachments.InstanceId")])
-                .map(|f| f.accept(&volume))
+            Filters::new("DescribeVolumes", &filters).map(|filters| filters.accept(&volume))
         };
         let filter = |name: &str, values: &[&str]| json!({"Name": name, "Values": values});
         assert!(
-            accepts(json!([filter("size", &["4", "8"]), filter("instance", &["i-*"]), filter("tag:team", &["shop"])]))
-                .unwrap()
+            accepts(json!([
+                filter("size", &["4", "8"]),
+                filter("attachment.instance-id", &["i-*"]),
+                filter("tag:team", &["shop"])
+            ]))
+            .unwrap()
         );
         assert!(!accepts(json!([filter("size", &["8"]), filter("tag-key", &["owner"])])).unwrap());
         assert_eq!(accepts(json!([filter("colour", &["red"])])).unwrap_err().code, "InvalidParameterValue");
