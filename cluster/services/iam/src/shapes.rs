@@ -7,6 +7,7 @@ use breakwater_guard::records::{
 };
 use breakwater_types::AccountId;
 use data_encoding::BASE32_NOPAD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -213,14 +214,8 @@ pub fn aws_policy(policy: &AwsManaged, usages: &Usages, whole: bool) -> Value {
 
 /// Documents are sent as a URL has them.
 pub fn encoded(document: &str) -> String {
-    let mut out = String::with_capacity(document.len() * 2);
-    for byte in document.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
-            byte => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(document, ENCODED).to_string()
 }
 
 pub fn version(version: &PolicyVersion, default: bool, whole: bool) -> Value {

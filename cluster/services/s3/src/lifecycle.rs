@@ -3,6 +3,7 @@
 use crate::attributes::{ARCHIVE_CLASSES, CLASSES, http_date};
 use crate::errors::{invalid_argument, invalid_request, malformed_xml, not_implemented};
 use crate::prelude::*;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeSet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -338,8 +339,8 @@ impl Rules {
 
 /// Percent-encodes a rule's id, which can contain characters that a header can't.
 fn percent_encode(id: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~ ".contains(&byte);
-    id.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
+    utf8_percent_encode(id, ENCODED).to_string()
 }
 
 /// Adds the object's expiry date to a response.

@@ -150,18 +150,7 @@ impl Pages {
 
 /// Invalid escapes are left as they are.
 fn percent_decode(text: &str) -> String {
-    let mut bytes = text.bytes();
-    let mut output = Vec::new();
-    while let Some(byte) = bytes.next() {
-        let digits = (byte == b'%').then(|| bytes.clone().take(2).collect::<Vec<u8>>());
-        let digits = digits.filter(|digits| digits.len() == 2 && digits.iter().all(u8::is_ascii_hexdigit));
-        let value = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok());
-        if value.is_some() {
-            bytes.nth(1);
-        }
-        output.push(value.unwrap_or(byte));
-    }
-    String::from_utf8_lossy(&output).into_owned()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 fn escape_xml(text: &str) -> String {

@@ -4,6 +4,7 @@ use crate::confirmation::PATH;
 use crate::fifo;
 use crate::record::{Message, MessageKind, Namespace, Subscription};
 use crate::signing::Signer;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
@@ -22,11 +23,8 @@ pub struct Envelope<'a> {
 
 /// Encodes a value for a URL or a form.
 pub fn percent_encode(value: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b':' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    value.bytes().map(escape).collect()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
+    utf8_percent_encode(value, ENCODED).to_string()
 }
 
 impl Envelope<'_> {

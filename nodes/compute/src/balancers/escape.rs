@@ -19,8 +19,8 @@ pub fn literal(text: &str) -> String {
 
 /// Percent-encodes what a request line or a header can't hold.
 pub fn url(text: &str) -> String {
-    let encode = |byte: u8| if byte.is_ascii_graphic() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
-    text.bytes().map(encode).collect()
+    const ENCODED: &percent_encoding::AsciiSet = &percent_encoding::CONTROLS.add(b' ');
+    percent_encoding::utf8_percent_encode(text, ENCODED).to_string()
 }
 
 /// A part of a URL in an argument that HAProxy reads as a log format.

@@ -101,13 +101,7 @@ pub fn basic_authorization(user: &str, password: &str) -> String {
 
 /// Leaves a `%` as it is unless two hexadecimal digits follow.
 pub fn percent_decode(text: &str) -> String {
-    let (mut rest, mut bytes) = (text.as_bytes(), Vec::new());
-    while let Some((&first, tail)) = rest.split_first() {
-        let escaped = tail.get(..2).filter(|_| first == b'%').and_then(|digits| hex::decode(digits).ok());
-        rest = if escaped.is_some() { &tail[2..] } else { tail };
-        bytes.extend(escaped.unwrap_or_else(|| vec![first]));
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// Whether a decoded path segment has only the characters of package names and versions, and can't leave its directory.

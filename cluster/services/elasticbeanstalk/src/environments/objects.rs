@@ -6,6 +6,7 @@ use crate::instance_protocol::Object;
 use crate::storage::bucket_name;
 use breakwater_aws::AwsError;
 use breakwater_resources::Client;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 /// S3's limit for one request.
@@ -25,11 +26,7 @@ pub fn logs(environment: &Environment, instance_id: &str, is_bundle: bool) -> Ob
 }
 
 fn copy_source(Object { bucket, key }: &Object) -> String {
-    let encoded = key.bytes().map(|byte| match byte.is_ascii_alphanumeric() {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    });
-    format!("{bucket}/{}", encoded.collect::<String>())
+    format!("{bucket}/{}", utf8_percent_encode(key, NON_ALPHANUMERIC))
 }
 
 pub async fn copy(client: &Client, source: &Object, Object { bucket, key }: &Object) -> Result<(), AwsError> {

@@ -4,16 +4,14 @@ use crate::prelude::*;
 use breakwater_commands_contract::inventory::Package;
 use breakwater_commands_contract::nodes::{ManagedNode, NodeFacts};
 use breakwater_types::rfc3339;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Takes the time of the export.
 pub type Render = fn(&ManagedNode, &[Package], i64) -> Value;
 
 fn percent_encode(text: &str) -> String {
-    let encode = |c: u8| match c.is_ascii_alphanumeric() || b".-_~:".contains(&c) {
-        true => char::from(c).to_string(),
-        false => format!("%{c:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_').remove(b'~').remove(b':');
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 /// The package URL (<https://github.com/package-url/purl-spec>). Scanners read the source package from `upstream`.

@@ -10,7 +10,7 @@ use crate::attributes::{quoted, whole_seconds};
 use crate::conditions::set_keys;
 use crate::errors::invalid_value;
 use crate::prelude::*;
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 const ENTRIES_MAX: usize = 1_000;
 /// No object is archived, so there is no restore status for `OptionalObjectAttributes` to add.
@@ -28,15 +28,8 @@ pub fn page_limit(parameter: &str, requested: Option<i64>) -> Result<usize, AwsE
 
 /// Encodes a key for the path of a URL.
 pub fn percent_encoded(key: &str) -> String {
-    let mut encoded = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' => encoded.push(byte.into()),
-            // Writing to a string can't fail.
-            _ => drop(write!(encoded, "%{byte:02X}")),
-        }
-    }
-    encoded
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+    utf8_percent_encode(key, ENCODED).to_string()
 }
 
 /// The members that select and group keys, in every listing.

@@ -7,6 +7,7 @@ use breakwater_protocols::{ErrorSource, Protocol, RestXml, WireError};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode};
 use http_body_util::{BodyExt, Full};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub fn whole_body(bytes: impl Into<Bytes>) -> RouteBody {
     RouteBody::new(Full::new(bytes.into()).map_err(|never| match never {}))
@@ -46,14 +47,8 @@ pub fn bad_argument(name: &str, value: &str, message: impl Into<String>) -> AwsE
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
 pub fn encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 pub fn encode_path(key: &str) -> String {
