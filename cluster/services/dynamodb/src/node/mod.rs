@@ -24,6 +24,7 @@ mod split_child;
 mod split_parent;
 mod stale_reads;
 mod streams;
+mod supervisor;
 mod table_keys;
 mod transactions;
 

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::replica::Replica;
 use super::rounds::Rounds;
 use super::table_keys::TableKeys;
-use super::{configuration, feeder, load, repair, split_parent};
+use super::{configuration, feeder, load, repair, split_parent, supervisor};
 use crate::partition::{Machine, Partition};
 use crate::rpc::{self, PartitionCall};
 use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
@@ -364,14 +364,15 @@ impl Replicas {
         let replica = Replica::new(partition, group.clone(), self.clock.clone(), self.rounds.clone());
         // Set once, at start.
         let _ = replica.context.set(self.context.clone());
-        tokio::spawn(load::report(Arc::downgrade(&replica), self.context.clone()));
-        tokio::spawn(split_parent::run(Arc::downgrade(&replica), self.context.clone()));
-        tokio::spawn(split_parent::collect_garbage(Arc::downgrade(&replica)));
+        let handles = || (Arc::downgrade(&replica), self.context.clone());
+        supervisor::spawn("report_load", handles(), |(replica, context)| load::report(replica, context));
+        supervisor::spawn("split", handles(), |(replica, context)| split_parent::run(replica, context));
+        supervisor::spawn("collect_split_garbage", Arc::downgrade(&replica), split_parent::collect_garbage);
         if place.index.is_none() {
             replica.feeds.set_desired(table.feed_config());
-            tokio::spawn(feeder::maintain(Arc::downgrade(&replica), self.context.clone()));
+            supervisor::spawn("maintain_feeds", handles(), |(replica, context)| feeder::maintain(replica, context));
         }
-        tokio::spawn(prefer_leader(Arc::downgrade(&replica), self.context.clone()));
+        supervisor::spawn("prefer_leader", handles(), |(replica, context)| prefer_leader(replica, context));
         self.replicas.write().insert(record.group, replica);
         tokio::spawn(report_leader(Arc::downgrade(&group), self.me.clone(), self.meta.clone()));
         Ok(())

@@ -70,6 +70,7 @@ pub(super) async fn run(replica: Weak<Replica>, context: Weak<Context>) {
     let (mut recorded, mut state) = (this.splits.recorded.subscribe(), this.partition.machine().split());
     drop(this);
     let mut run = SplitRun::new(0);
+    let mut last_error = None;
     loop {
         let stage = state.borrow_and_update().split.as_ref().map(|split| split.stage);
         let plan = recorded.borrow_and_update().clone();
@@ -89,10 +90,17 @@ pub(super) async fn run(replica: Weak<Replica>, context: Weak<Context>) {
                 run = SplitRun::new(0);
                 FOLLOWER_POLL_INTERVAL
             }
-            Ok(()) => run.advance(&this, &context, plan).await.unwrap_or_else(|error| {
-                tracing::debug!(group = %this.group.id(), error, "failed to advance split, will retry");
-                RETRY_DELAY
-            }),
+            Ok(()) => {
+                let result = run.advance(&this, &context, plan).await;
+                // An error that repeats in every attempt is logged once.
+                if let Err(error) = &result
+                    && last_error.as_ref() != Some(error)
+                {
+                    tracing::warn!(group = %this.group.id(), error, "failed to advance split, will retry");
+                }
+                last_error = result.as_ref().err().cloned();
+                result.unwrap_or(RETRY_DELAY)
+            }
         };
         drop((this, context));
         if !delay.is_zero() {
