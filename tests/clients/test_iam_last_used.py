@@ -104,6 +104,17 @@ def test_services_are_told_with_their_last_use(iam, session, sts):
     iam.delete_policy(PolicyArn=arn)
 
 
+def test_the_report_names_every_mounted_service(iam, session):
+    person, namespaces = Person(iam, session), ["application-autoscaling", "fis", "inspector2"]
+    document = policy(allow([f"{namespace}:*" for namespace in namespaces], "*"))
+    iam.put_user_policy(UserName=person.name, PolicyName="p", PolicyDocument=document)
+    settles(person.client("fis").list_experiments, "OK")
+    services = finished(iam, Arn=person.arn)[1]["ServicesLastAccessed"]
+    person.remove()
+    assert sorted(one["ServiceNamespace"] for one in services) == namespaces
+    assert all(one["ServiceName"].startswith(("AWS ", "Amazon ", "Application ")) for one in services), services
+
+
 def test_the_credential_report_has_every_user(iam, session):
     state = iam.generate_credential_report()["State"]
     assert state in ("STARTED", "COMPLETE")
