@@ -601,9 +601,7 @@ def test_rules_see_the_defaults_of_the_handler_and_a_refusal_leaves_no_grant(own
     }
     """
     with enforced(own, guard) as refused:
-        refused(
-            rds.create_db_instance, DBInstanceIdentifier="keyed", StorageEncrypted=True, KmsKeyId=key, **DATABASE
-        )
+        refused(rds.create_db_instance, DBInstanceIdentifier="keyed", StorageEncrypted=True, KmsKeyId=key, **DATABASE)
         refused(
             caches.create_replication_group,
             ReplicationGroupId="keyed",
@@ -686,3 +684,34 @@ def test_proactive_evaluation_takes_any_properties_of_each_type(own):
             for value in ("text", [7], {"Rules": [7]}):
                 properties = dict.fromkeys(nested, value) | {"Tags": [{"Key": "team", "Value": "a"}]}
                 assert evaluate(kind, properties) == "COMPLIANT", kind
+
+
+@long_only
+def test_changes_of_an_instance(own):
+    ec2 = own.client("ec2")
+    image = ec2.describe_images(Owners=["amazon"])["Images"][0]["ImageId"]
+    private = [{"DeviceIndex": 0, "AssociatePublicIpAddress": False}]
+    launch = {"ImageId": image, "InstanceType": "t3.micro", "MinCount": 1, "MaxCount": 1, "NetworkInterfaces": private}
+    with (
+        enforced(own, "EC2_IMDSV2_CHECK") as tokens,
+        enforced(own, "EC2_INSTANCE_DETAILED_MONITORING_ENABLED") as monitoring,
+        enforced(own, "EC2_INSTANCE_NO_PUBLIC_IP") as public,
+    ):
+        monitoring(ec2.run_instances, **launch)
+        [instance] = ec2.run_instances(**launch, Monitoring={"Enabled": True})["Instances"]
+        ids = {"InstanceIds": [instance["InstanceId"]]}
+        interface = {"NetworkInterfaceId": instance["NetworkInterfaces"][0]["NetworkInterfaceId"]}
+
+        def wait_for(state):
+            until(
+                lambda: ec2.describe_instances(**ids)["Reservations"][0]["Instances"][0]["State"]["Name"], state.__eq__, TIMEOUT_S
+            )
+
+        wait_for("running")
+        tokens(ec2.modify_instance_metadata_options, InstanceId=instance["InstanceId"], HttpTokens="optional")
+        monitoring(ec2.unmonitor_instances, **ids)
+        public(ec2.associate_address, **interface, AllocationId=ec2.allocate_address()["AllocationId"])
+        ec2.stop_instances(**ids, Force=True)
+        wait_for("stopped")
+        public(ec2.modify_network_interface_attribute, **interface, AssociatePublicIpAddress=True)
+        ec2.terminate_instances(**ids)
