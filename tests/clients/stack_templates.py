@@ -72,6 +72,10 @@ class Stack:
         resources = self.client.describe_stack_resources(StackName=self.arn)["StackResources"]
         return {one["LogicalResourceId"]: one.get("PhysicalResourceId") for one in resources}
 
+    def system_tags(self, logical: str) -> dict[str, str]:
+        values = {"stack-name": self.name, "stack-id": self.arn, "logical-id": logical}
+        return {f"aws:cloudformation:{key}": value for key, value in values.items()}
+
     def events(self) -> list[Json]:
         pages = self.client.get_paginator("describe_stack_events").paginate(StackName=self.arn)
         return [event for page in pages for event in page["StackEvents"]]

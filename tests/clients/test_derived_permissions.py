@@ -9,12 +9,13 @@ from derived.account import Account
 from derived.callers import ALLOW_ALL, EXPLICIT_DENIAL, Callers, deny, has_tag, is_set, outcome_of
 from derived.cases import key_cases, names_of, tag_cases
 from derived.federation import Federation
-from derived.fixtures import RESOURCE_TAG, TAGS
+from derived.fixtures import RESOURCE_TAG, TAG_KEY, TAG_VALUE, TAGS
 from identities import name, settles, trust
 
 pytestmark = pytest.mark.no_retry
 
 ROWS = coverage_table.read()
+TAGGING_API = "resourcegroupstaggingapi"
 IAM_TAG_KEYS = [RESOURCE_TAG, "iam:ResourceTag/${TagKey}"]
 # An operation that is wrongly allowed runs. These come last, so that the fixtures are intact for the others.
 DESTRUCTIVE = ("Untag", "RemoveTags", "Tag", "AddTags", "Delete", "Deregister", "Schedule", "Unsubscribe")
@@ -66,12 +67,40 @@ def test_each_resource_type_has_a_tagged_fixture(service, fixtures, rows):
         f"In `create` of {module_path(service)}, create a resource with TAGS for each of {missing}, and return it as a "
         "`Resource`. List a type that can't be tagged in RESOURCE_TYPES of tests/clients/derived/exemptions.py.")
     tagging = [row.operation for row in rows if row.access_level == "Tagging" and not row.resource_types]
-    assert not tagging, f"{service} has tags, so {tagging} must declare a resource type."
+    assert not tagging or service == TAGGING_API, f"{service} has tags, so {tagging} must declare a resource type."
     exempt = exemptions.WITHOUT_RESOURCE.get(service, "").split()
     untyped = [row for row in rows if not row.resource_types and row.operation not in exempt]
     naming = [row.operation for row in untyped for resource in fixtures.resources
               if row.operation not in resource.names_in and names_of(resource, row)]
     assert not naming, f"Requests of {naming} name a tagged resource: declare its kind, or list them in WITHOUT_RESOURCE."
+
+
+def test_the_tagging_api_lists_tags_and_untags_each_fixture(service, fixtures, own_account):
+    """It stands here because the fixtures take most of the time."""
+    client = own_account.client(TAGGING_API)
+
+    def having(key, value, **request):
+        pages = client.get_paginator("get_resources").paginate(**request)
+        mappings = [one for page in pages for one in page["ResourceTagMappingList"]]
+        return sorted(one["ResourceARN"] for one in mappings if {"Key": key, "Value": value} in one["Tags"])
+
+    arns = sorted({one.tagging_arn or one.arn for one in fixtures.resources
+                   if (service, one.type) not in exemptions.NOT_IN_TAGGING_API})
+    if not arns:
+        return
+    listed = having(TAG_KEY, TAG_VALUE, ResourceTypeFilters=sorted({arn.split(":")[2] for arn in arns}), ResourcesPerPage=5)
+    assert [arn for arn in listed if arn in arns] == arns
+    # The list also has resources that the fixtures have created without returning them.
+    listed = [arn for arn in listed if arn not in arns][:20] + arns
+    assert having(TAG_KEY, TAG_VALUE, ResourceARNList=listed) == sorted(listed)
+    # Only UpdateStack changes a stack's tags, and the bucket has ABAC enabled. test_stack_tags.py tags another bucket.
+    if service in ("cloudformation", "s3"):
+        assert list(client.tag_resources(ResourceARNList=arns, Tags={"added": "1"})["FailedResourcesMap"]) == arns
+        return
+    assert client.tag_resources(ResourceARNList=arns, Tags={"added": "1"})["FailedResourcesMap"] == {}
+    assert having("added", "1", ResourceARNList=arns) == arns
+    assert client.untag_resources(ResourceARNList=arns, TagKeys=["added"])["FailedResourcesMap"] == {}
+    assert (having("added", "1", ResourceARNList=arns), having(TAG_KEY, TAG_VALUE, ResourceARNList=arns)) == ([], arns)
 
 
 def test_a_deny_by_tag_stops_each_operation(service, fixtures, rows, callers):

@@ -79,6 +79,7 @@ FORMS = {
     "kms": ("list_keys", "KMSInternalException", ("ThrottlingException", 400)),
     "secretsmanager": ("list_secrets", "InternalServiceError", ("ThrottlingException", 400)),
     "inspector2": ("list_findings", "InternalServerException", ("ThrottlingException", 429)),
+    "resourcegroupstaggingapi": ("get_tag_keys", "InternalServiceException", ("ThrottledException", 400)),
 }
 
 

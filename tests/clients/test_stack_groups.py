@@ -97,7 +97,8 @@ def test_a_balancer_and_its_group_are_updated_in_place_and_deleted(stack, scalin
     def tags():
         return {tag["Key"]: (tag["Value"], tag["PropagateAtLaunch"]) for tag in group_of(scaling, stack)["Tags"]}
 
-    assert tags() == {"stage": ("test", True), "team": ("shop", False)}
+    system = {key: (value, True) for key, value in stack.system_tags("Fleet").items()}
+    assert tags() == {"stage": ("test", True), "team": ("shop", False)} | system
     changes = {
         "Balancer": {"LoadBalancerAttributes": []},
         "Targets": {"HealthCheckPath": "/health"},
@@ -111,7 +112,7 @@ def test_a_balancer_and_its_group_are_updated_in_place_and_deleted(stack, scalin
     for logical, properties in changes.items():
         resources[logical]["Properties"] |= properties
     assert stack.update(template, Tags=pairs({"stage": "live"})) == "UPDATE_COMPLETE", stack.reasons()
-    assert (stack.ids(), tags()) == (ids, {"stage": ("live", True), "owner": ("me", False)})
+    assert (stack.ids(), tags()) == (ids, {"stage": ("live", True), "owner": ("me", False)} | system)
     assert group_of(scaling, stack)["TargetGroupARNs"] == []
     attributes = balancing.describe_load_balancer_attributes(LoadBalancerArn=ids["Balancer"])["Attributes"]
     assert {"Key": "idle_timeout.timeout_seconds", "Value": "60"} in attributes
@@ -209,6 +210,8 @@ def test_instances_signal_a_rolling_update_and_a_failure_rolls_it_back(lab, stac
     create_with_instances(stack, template(1))
     first = only_instance()
     assert first.run("cat /srv/version") == "1"
+    of_stack = lab.ec2.describe_instances(Filters=[{"Name": "tag:aws:cloudformation:stack-name", "Values": [stack.name]}])
+    assert [one["Instances"][0]["InstanceId"] for one in of_stack["Reservations"]] == [first.id]
     assert stack.update(template(2)) == "UPDATE_COMPLETE", stack.reasons()
     second = only_instance()
     assert (first.state, second.run("cat /srv/version")) == ("terminated", "2")

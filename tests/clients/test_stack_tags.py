@@ -7,6 +7,7 @@ from stack_services import global_table
 from stack_templates import Stack, resource, role, table
 
 FAILING = resource("SSM::Parameter", Type="Nonsense", Value="1")
+WITHOUT_SYSTEM_TAGS = ("Role", "Key", "Table", "Global", "CacheSubnets")
 SUBNETS = ["subnet-0a", "subnet-0b"]
 
 
@@ -85,7 +86,9 @@ def test_tags_are_added_changed_removed_and_rolled_back(session, stack, account)
                 "TagList"
             ],
         }
-        assert {logical: mapped(tags) for logical, tags in found.items()} == dict.fromkeys(ids, expected)
+        assert {logical: mapped(tags) for logical, tags in found.items()} == {
+            logical: expected | ({} if logical in WITHOUT_SYSTEM_TAGS else stack.system_tags(logical)) for logical in ids
+        }
 
     own, first = {"both": "own", "own": "1"}, {"both": "stack", "team": "shop"}
     assert stack.create(template(own), Tags=listed(first)) == "CREATE_COMPLETE", stack.reasons()
@@ -110,7 +113,7 @@ def test_tags_are_added_changed_removed_and_rolled_back(session, stack, account)
     check(second | {"own": "2"})
     assert stack.update(template({}), Tags=[]) == "UPDATE_COMPLETE", stack.reasons()
     check({})
-    assert mapped(s3.get_bucket_tagging(Bucket=ids["Bucket"])["TagSet"]) == {"manual": "1"}
+    assert mapped(s3.get_bucket_tagging(Bucket=ids["Bucket"])["TagSet"]) == {"manual": "1"} | stack.system_tags("Bucket")
 
 
 def test_a_caller_who_may_not_tag_goes_without_the_stacks_tags(session, stack, iam, ssm):
@@ -137,7 +140,55 @@ def test_a_caller_who_may_not_tag_goes_without_the_stacks_tags(session, stack, i
     finally:
         stack.client = administrator
         person.remove()
-    assert ssm.list_tags_for_resource(ResourceType="Parameter", ResourceId=stack.ids()["P"])["TagList"] == []
+    parameter = {"ResourceType": "Parameter", "ResourceId": stack.ids()["P"]}
+    assert mapped(ssm.list_tags_for_resource(**parameter)["TagList"]) == stack.system_tags("P")
     assert outcome(stack.update, template=untagged()) == "ValidationError"
     assert stack.update(untagged(), Tags=listed({"team": "sales", "stage": "live"})) == "UPDATE_COMPLETE"
-    assert len(ssm.list_tags_for_resource(ResourceType="Parameter", ResourceId=stack.ids()["P"])["TagList"]) == 2
+    assert mapped(ssm.list_tags_for_resource(**parameter)["TagList"]).keys() - stack.system_tags("P").keys() == {"team", "stage"}
+
+
+def test_users_can_neither_set_nor_remove_system_tags(session, stack, ssm):
+    s3, sns, ec2, tagging = map(session.client, ("s3", "sns", "ec2", "resourcegroupstaggingapi"))
+    most = {f"key-{number}": "1" for number in range(50)}
+    resources = {
+        "Bucket": resource("S3::Bucket", Tags=listed(most)),
+        "Topic": resource("SNS::Topic", Tags=listed(most)),
+        "Group": resource("EC2::SecurityGroup", GroupDescription="tagged", Tags=listed(most)),
+        "Parameter": resource("SSM::Parameter", Type="String", Value="1", Tags=most),
+    }
+    assert stack.create({"Resources": resources}) == "CREATE_COMPLETE", stack.reasons()
+    ids, key = stack.ids(), "aws:cloudformation:stack-name"
+
+    def of_stack():
+        pages = tagging.get_paginator("get_resources").paginate(TagFilters=[{"Key": key, "Values": [stack.name]}])
+        tags = {one["ResourceARN"]: mapped(one["Tags"]) for page in pages for one in page["ResourceTagMappingList"]}
+        return list(tags), {one["aws:cloudformation:logical-id"]: one for one in tags.values()}
+
+    arns, tags = of_stack()
+    assert tags == {logical: most | stack.system_tags(logical) for logical in ids}
+    assert tagging.untag_resources(ResourceARNList=arns, TagKeys=[key])["FailedResourcesMap"].keys() == set(arns)
+    bucket, forged = {"Bucket": ids["Bucket"]}, listed({key: "other"})
+    assert [
+        outcome(sns.untag_resource, ResourceArn=ids["Topic"], TagKeys=[key]),
+        outcome(sns.tag_resource, ResourceArn=ids["Topic"], Tags=forged),
+        outcome(ec2.delete_tags, Resources=[ids["Group"]], Tags=[{"Key": key}]),
+        outcome(ssm.remove_tags_from_resource, ResourceType="Parameter", ResourceId=ids["Parameter"], TagKeys=[key]),
+        outcome(s3.put_bucket_tagging, **bucket, Tagging={"TagSet": forged}),
+    ] == ["InvalidParameterValue", "InvalidParameterValue", "InvalidParameterValue", "ValidationException", "InvalidTag"]
+
+    # These calls worked before the resources had system tags.
+    s3.put_bucket_tagging(**bucket, Tagging={"TagSet": s3.get_bucket_tagging(**bucket)["TagSet"]})
+    assert sns.create_topic(Name=ids["Topic"].split(":")[-1], Tags=listed(most))["TopicArn"] == ids["Topic"]
+    assert tagging.tag_resources(ResourceARNList=arns, Tags={"key-0": "1"})["FailedResourcesMap"] == {}
+    assert of_stack()[1] == tags
+    s3.delete_bucket_tagging(**bucket)
+    ec2.delete_tags(Resources=[ids["Group"]])
+    assert of_stack()[1] == tags | {logical: stack.system_tags(logical) for logical in ("Bucket", "Group")}
+
+
+@pytest.mark.parametrize("kind", ["SNS::Topic", "S3::Bucket", "DynamoDB::Table"])
+def test_a_template_cannot_set_a_system_tag(stack, kind):
+    tags = listed({"aws:cloudformation:stack-name": stack.name})
+    forged = table(Tags=tags) if kind == "DynamoDB::Table" else resource(kind, Tags=tags)
+    assert stack.create({"Resources": {"Forged": forged}}) == "ROLLBACK_COMPLETE"
+    assert "tag" in stack.reasons().lower()

@@ -51,7 +51,7 @@ CLIENT_GROUPS = {
     "trails": "trail cloudtrail story",
     "faults": "fis injected_faults overload",
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
-    "permissions": "derived_permissions indirect_permissions",
+    "permissions": "derived_permissions indirect_permissions tagging custodian",
     "region": "",
 }
 
@@ -64,7 +64,7 @@ SLOW_JOBS = ("histories", "console", "units", "manual", "clients: replicas", "cl
 LONG_FILES = """cache_recovery compliance_story databases_story ec2_story growth_story life_cycle rds_divergence s3_large_faults
     s3_many_objects""".split()
 # The same, but all their tests need BREAKWATER_LONG.
-LONG_ONLY_FILES = """beanstalk_deployments beanstalk_platforms beanstalk_story runbook_story scaling_groups_faults
+LONG_ONLY_FILES = """beanstalk_deployments beanstalk_platforms beanstalk_story custodian runbook_story scaling_groups_faults
     ssm_commands_faults ssm_sessions_faults ssm_windows_faults stack_architecture stack_faults""".split()
 # This one waits for a hundred restarts of control nodes, which takes a quarter of an hour.
 UNSHARED_FILES = ("tests/clients/test_stack_faults.py",)
@@ -106,6 +106,7 @@ SERVICES = {
     "secretsmanager": Service("secretsmanager"),
     "sns": Service("sns"),
     "ssm": Service("ssm", "ec2"),
+    "tagging": Service("resourcegroupstaggingapi custodian"),
 }
 # These only assemble the others, so being recompiled changes nothing else in them.
 ASSEMBLING_FOLDERS = ("nodes/control", "cluster/breakwater", "cluster/topology", "tests", "tests/fuzz")

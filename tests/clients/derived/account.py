@@ -83,8 +83,8 @@ class User:
 
 class Account:
     def __init__(self, endpoint: str) -> None:
-        self._profile = _breakwater("account", "create", "--temporary")
-        profile = botocore.session.Session(profile=self._profile)
+        self.profile = _breakwater("account", "create", "--temporary")
+        profile = botocore.session.Session(profile=self.profile)
         credentials = profile.get_credentials()
         self._endpoint, self._ca_bundle = endpoint, profile.get_scoped_config()["ca_bundle"]
         self.administrator = User("administrator", credentials.access_key, credentials.secret_key, endpoint, self._ca_bundle)
@@ -115,4 +115,4 @@ class Account:
             {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": f"{service}.amazonaws.com"}})
 
     def delete(self) -> None:
-        _breakwater("account", "delete", self._profile)
+        _breakwater("account", "delete", self.profile)

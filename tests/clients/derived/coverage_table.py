@@ -9,7 +9,12 @@ from botocore.model import ServiceModel, StructureShape
 
 TABLE = pathlib.Path(__file__).resolve().parents[2] / "coverage.md"
 # The boto3 clients of the services whose headings have another name, or cover more than one client.
-CLIENTS = {"elasticloadbalancing": ["elbv2"], "monitoring": ["cloudwatch"], "dynamodb": ["dynamodb", "dynamodbstreams"]}
+CLIENTS = {
+    "dynamodb": ["dynamodb", "dynamodbstreams"],
+    "elasticloadbalancing": ["elbv2"],
+    "monitoring": ["cloudwatch"],
+    "tagging": ["resourcegroupstaggingapi"],
+}
 
 
 @functools.cache

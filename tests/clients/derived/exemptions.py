@@ -20,6 +20,12 @@ RESOURCE_TYPES = {
     ("sts", "federated-user"): "The session doesn't exist before the call.",
 }
 
+# Fixtures that the Tagging API doesn't list, by service and type.
+NOT_IN_TAGGING_API = {
+    **{("dynamodb", kind): "It has the tags of its table." for kind in ("backup", "export", "import", "index", "stream")},
+    ("s3", "object"): "AWS doesn't list objects.",
+}
+
 # Operations whose request can name a tagged resource, but that AWS authorizes on `*`.
 WITHOUT_RESOURCE = {
     "application-autoscaling": "DescribeScalableTargets DescribeScalingActivities DescribeScalingPolicies "

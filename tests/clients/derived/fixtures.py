@@ -33,6 +33,8 @@ class Resource:
     only: Sequence[str] | None = None
     # The ARN that the denial of an operation names, where that isn't `arn`.
     denied_as: dict[str, str] = field(default_factory=dict)
+    # Its ARN in the Tagging API, where that isn't `arn`.
+    tagging_arn: str | None = None
 
 
 @dataclass

@@ -63,7 +63,7 @@ impl Worker {
     /// Returns None while there may be nodes that treat system tags like any others.
     fn system_tags(&self) -> Option<Tags> {
         let values =
-            [("stack-name", &self.stack.name), ("stack-id", &self.stack.id), ("logical-id", &self.resource.logical)];
+            [("stack-name", &self.stack.name), ("stack-id", &self.stack.arn()), ("logical-id", &self.resource.logical)];
         let tags = values.into_iter().map(|(name, value)| (format!("aws:cloudformation:{name}"), value.clone()));
         self.ctx.require(INTEGRITY, "A system tag").is_ok().then(|| tags.collect())
     }

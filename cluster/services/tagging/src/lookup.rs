@@ -46,11 +46,16 @@ impl<'a> ParsedArn<'a> {
     fn ids(&self, of_type: TaggableType) -> Vec<String> {
         let name = self.resource.split_once([':', '/']).map_or(self.resource, |(_, name)| name);
         match of_type.arn.name {
-            _ if !of_type.listing.arn.is_empty() && of_type.listing.id == of_type.listing.arn => vec![self.text.into()],
+            _ if of_type.is_id_arn() => vec![self.text.into()],
             NameInArn::Arn => vec![self.text.into()],
             NameInArn::First => name.split('/').take(1).map(str::to_owned).collect(),
-            NameInArn::Last if self.resource.ends_with(&format!(":{name}")) => vec![name.into()],
-            NameInArn::Last => name.rsplit('/').take(1).map(str::to_owned).collect(),
+            // A slash may end a path or a prefix, or be part of the name, as of an alarm.
+            NameInArn::Last => {
+                let endings = [name.rsplit_once('/'), name.split_once('/')].into_iter().flatten();
+                let mut ids = Vec::from_iter(endings.map(|(_, id)| id).chain([name]).map(str::to_owned));
+                ids.dedup();
+                ids
+            }
             // An ARN drops the slash with which a name begins.
             NameInArn::Rest => vec![name.into(), format!("/{name}")],
         }

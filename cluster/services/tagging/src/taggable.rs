@@ -1,6 +1,7 @@
 //! The types that have an ARN, a list and tags, and their resources.
 
 use breakwater_aws::AwsError;
+use breakwater_descriptions::json::text_at;
 use breakwater_descriptions::stack::is_transient;
 use breakwater_descriptions::{ArnForm, Caller, Listing, ResourceType, Tagging, catalog};
 use breakwater_resources::Tags;
@@ -58,8 +59,16 @@ impl TaggableType {
         })
     }
 
+    pub fn is_id_arn(self) -> bool {
+        !self.listing.arn.is_empty() && self.listing.id == self.listing.arn
+    }
+
     pub fn resource(self, scope: &Scope, id: &str, description: Value) -> Option<TaggableResource> {
-        let arn = self.kind.arn_of(scope, id, &description)?;
+        // Such a description may lack the ARN that it was requested by.
+        let arn = match self.is_id_arn() {
+            true => text_at(&description, self.listing.arn).unwrap_or_else(|| id.to_owned()),
+            false => self.kind.arn_of(scope, id, &description)?,
+        };
         Some(TaggableResource { of_type: self, id: id.to_owned(), arn, description })
     }
 

@@ -40,7 +40,8 @@ def resource(account: Account, kind: str, resource_id: str, names: Members, *als
         arn = arn.replace(account.id, "")
     first_name = dict([next(iter(names.items()))])
     tagging = {operation: {"Resources": [resource_id]} for operation in ("CreateTags", "DeleteTags")}
-    return Resource(kind, arn, names, tagging | dict.fromkeys(also_in, first_name) | names_in)
+    by_id = account.arn("ec2", f"{kind}/{resource_id}") if kind == "key-pair" else None
+    return Resource(kind, arn, names, tagging | dict.fromkeys(also_in, first_name) | names_in, tagging_arn=by_id)
 
 
 def create_network(account: Account, ec2: Any) -> list[Resource]:

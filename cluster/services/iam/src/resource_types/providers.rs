@@ -144,7 +144,7 @@ const CERTIFICATE_NAME: &str = "ServerCertificateName";
 
 pub const CERTIFICATE: ResourceType = ResourceType {
     name: "AWS::IAM::ServerCertificate",
-    arn: Some(ArnForm::new("server-certificate")),
+    arn: Some(ArnForm { has_id: false, ..ArnForm::new("server-certificate") }),
     find: Some(Find::new("GetServerCertificate", "/ServerCertificate", |id| json!({CERTIFICATE_NAME: id}))),
     listing: Some(Listing {
         id: "/ServerCertificateName",
