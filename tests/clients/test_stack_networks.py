@@ -134,8 +134,8 @@ def test_a_network_is_created_updated_in_place_and_deleted(stack, ec2):
     assert [group["GroupName"] for group in interface["Groups"]] == ["default"]
     assert rules(ec2, ids["Web"], False) == {(443, ANYWHERE, None)}
     assert rules(ec2, ids["Data"], False) == {(5432, ids["Web"], "SQL")}
-    keys = ["owner", *stack.system_tags("Vpc")]
-    assert {(tag["ResourceId"], tag["Key"]) for tag in ec2.describe_tags()["Tags"]} == {(one, key) for one in tagged for key in keys}
+    expected = {(one, key) for one in tagged for key in ("owner", *stack.system_tags("Vpc"))}
+    assert {(tag["ResourceId"], tag["Key"]) for tag in ec2.describe_tags()["Tags"]} == expected
 
     assert stack.delete() == "DELETE_COMPLETE", stack.reasons()
     assert outcome(ec2.describe_vpcs, VpcIds=[ids["Vpc"]]) == "InvalidVpcID.NotFound"

@@ -323,6 +323,8 @@ def test_a_database_with_its_secret_two_replicas_and_a_snapshot(stack, session, 
             AllocatedStorage=20,
             DBName="shop",
             StorageEncrypted=True,
+            CopyTagsToSnapshot=True,
+            Tags=[{"Key": "team", "Value": "shop"}],
             MasterUsername=member("username"),
             MasterUserPassword=member("password"),
         ),
@@ -335,6 +337,10 @@ def test_a_database_with_its_secret_two_replicas_and_a_snapshot(stack, session, 
     )
     assert stack.create(of(**resources, Attachment=attachment)) == "CREATE_COMPLETE", stack.reasons()
     ids = stack.ids()
+    rds = session.client("rds")
+    assert rds.list_tags_for_resource(ResourceName=ids["Snapshot"])["TagList"] == [{"Key": "team", "Value": "shop"}]
+    [replica] = rds.describe_db_instances(DBInstanceIdentifier=ids["One"])["DBInstances"]
+    assert {tag["Key"]: tag["Value"] for tag in replica["TagList"]} == stack.system_tags("One")
     login = json.loads(secrets.get_secret_value(SecretId=ids["Attachment"])["SecretString"])
     with psycopg.connect(user=login["username"], **{name: login[name] for name in ("host", "port", "dbname", "password")}) as db:
         assert db.execute("SELECT 1").fetchone() == (1,)

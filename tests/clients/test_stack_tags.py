@@ -167,11 +167,12 @@ def test_users_can_neither_set_nor_remove_system_tags(session, stack, ssm):
     arns, tags = of_stack()
     assert tags == {logical: most | stack.system_tags(logical) for logical in ids}
     assert tagging.untag_resources(ResourceARNList=arns, TagKeys=[key])["FailedResourcesMap"].keys() == set(arns)
+    group = ec2.describe_security_groups(GroupNames=[ids["Group"]])["SecurityGroups"][0]["GroupId"]
     bucket, forged = {"Bucket": ids["Bucket"]}, listed({key: "other"})
     assert [
         outcome(sns.untag_resource, ResourceArn=ids["Topic"], TagKeys=[key]),
         outcome(sns.tag_resource, ResourceArn=ids["Topic"], Tags=forged),
-        outcome(ec2.delete_tags, Resources=[ids["Group"]], Tags=[{"Key": key}]),
+        outcome(ec2.delete_tags, Resources=[group], Tags=[{"Key": key}]),
         outcome(ssm.remove_tags_from_resource, ResourceType="Parameter", ResourceId=ids["Parameter"], TagKeys=[key]),
         outcome(s3.put_bucket_tagging, **bucket, Tagging={"TagSet": forged}),
     ] == ["InvalidParameterValue", "InvalidParameterValue", "InvalidParameterValue", "ValidationException", "InvalidTag"]
@@ -182,7 +183,7 @@ def test_users_can_neither_set_nor_remove_system_tags(session, stack, ssm):
     assert tagging.tag_resources(ResourceARNList=arns, Tags={"key-0": "1"})["FailedResourcesMap"] == {}
     assert of_stack()[1] == tags
     s3.delete_bucket_tagging(**bucket)
-    ec2.delete_tags(Resources=[ids["Group"]])
+    ec2.delete_tags(Resources=[group])
     assert of_stack()[1] == tags | {logical: stack.system_tags(logical) for logical in ("Bucket", "Group")}
 
 
