@@ -18,7 +18,7 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 /// Services whose protocol is Query, of those that pages call.
-const QUERY: [&str; 2] = ["iam", "sts"];
+pub const QUERY: [&str; 2] = ["iam", "sts"];
 const MARK_BYTES: usize = 16;
 
 pub struct Visitor<'a> {

@@ -17,7 +17,7 @@ const MapDom = (() => {
   const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
 
   // Generated names differ at their end, so one that doesn't fit loses its middle.
-  const TAIL_CHARACTERS = 8;
+  const TAIL_CHARACTERS = 5;
   function middleCut(name) {
     const letters = [...name];
     const tail = letters.splice(-TAIL_CHARACTERS).join("");

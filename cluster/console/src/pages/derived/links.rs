@@ -123,7 +123,8 @@ pub(super) fn related_pages(resource: &Located) -> Vec<(&'static str, String)> {
 
 /// Returns the page of the resource that a member of a description of `listed` names.
 pub(super) fn reference(scope: &Scope, listed: ListedType, member: &str, text: &str) -> Option<String> {
-    if text.starts_with("arn:") {
+    // An alarm's ARN may have spaces, but so has a sentence that begins with one.
+    if text.starts_with("arn:") && (!text.contains(' ') || member.to_ascii_lowercase().ends_with("arn")) {
         let [_, _, _, region, account, _] = text.splitn(6, ':').collect::<Vec<_>>()[..] else { return None };
         let is_local = ["", scope.region.as_str()].contains(&region)
             && ["", "aws", scope.account.as_str()].contains(&account)

@@ -15,6 +15,7 @@ use crate::reply::Reply;
 use crate::visitor::Visitor;
 use breakwater_descriptions::{Listing, ResourceType, catalog};
 use maud::html;
+use std::collections::BTreeMap;
 
 /// The path of the index.
 pub const INDEX: &str = "catalog";
@@ -61,12 +62,13 @@ pub fn show_index(visitor: &Visitor<'_>) -> Reply {
     let content = html! {
         div #catalog {
             @for service in services {
-                @let types = Vec::from_iter(service.types.iter().copied().filter_map(ListedType::of));
+                @let types = service.types.iter().copied().filter_map(ListedType::of);
+                @let types = BTreeMap::from_iter(types.map(|listed| (listed.listing.title.to_lowercase(), listed)));
                 @if !types.is_empty() {
                     section.card {
                         h2 { (short_title(service.title)) }
                         ul {
-                            @for listed in types {
+                            @for listed in types.into_values() {
                                 li { a href=(links::list_address(listed, &[])) { (listed.listing.title) } }
                             }
                         }

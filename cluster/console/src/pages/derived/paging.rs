@@ -2,7 +2,7 @@
 
 use super::reader::limit_page;
 use breakwater_aws::AwsError;
-use breakwater_descriptions::{Caller, Listing, Resource, is_absent};
+use breakwater_descriptions::{Caller, Listing, PageToken, Resource, is_absent};
 use data_encoding::BASE64URL_NOPAD;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -97,9 +97,8 @@ pub async fn read_below(
             continue;
         }
         limit_page(query, &mut request, PAGE_SIZE as u64);
-        let first_request = request.clone();
-        if let Some((member, token)) = &at.token {
-            request[member] = token.as_str().into();
+        if let Some(token) = at.token.as_ref().and_then(|(member, value)| PageToken::new(member, value)) {
+            token.add_to(&mut request);
         }
         let (matches, next_request) = query.page(caller, request).await?;
         calls += 1;
@@ -110,15 +109,10 @@ pub async fn read_below(
             }
             elements.push((position, (listing.with_parent)(element, parent)));
         }
-        let token = added_token(&first_request, &next_request);
+        let token = PageToken::of(&next_request).map(|token| (token.member.to_owned(), token.value.to_owned()));
         at = Position { query: at.query + usize::from(token.is_none()), token, ..Position::default() };
     }
     Ok(Page { elements, next: None })
-}
-
-fn added_token(first_request: &Value, next_request: &Value) -> Option<(String, String)> {
-    let (member, token) = next_request.as_object()?.iter().find(|(member, _)| first_request.get(member).is_none())?;
-    Some((member.clone(), token.as_str()?.to_owned()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Makes the visitor's calls for a derived page. Secrets are removed from each response before anything else reads it.
 
-use crate::visitor::Visitor;
+use crate::visitor::{QUERY, Visitor};
 use breakwater_aws::AwsError;
 use breakwater_descriptions::json::unix_ms;
 use breakwater_descriptions::{Caller, Query, ResourceType, catalog};
@@ -97,7 +97,9 @@ pub fn limit_page(query: &Query, request: &mut Value, size: u64) {
     let shape = operation.model().shape(member.shape);
     let min = shape.min.as_ref().and_then(serde_json::Number::as_u64).unwrap_or(1);
     let max = shape.max.as_ref().and_then(serde_json::Number::as_u64).unwrap_or(u64::MAX);
-    request[&*member.name] = size.max(min).min(max).into();
+    let size = size.max(min).min(max);
+    // These services read all scalars as strings, which is how their protocol sends them.
+    request[&*member.name] = if QUERY.contains(&query.service) { size.to_string().into() } else { size.into() };
 }
 
 #[cfg(test)]
@@ -122,7 +124,7 @@ mod tests {
             limit_page(&query(service, operation, ""), &mut request, 50);
             request
         };
-        assert_eq!(limited("iam", "ListRoles"), json!({"MaxItems": 50}));
+        assert_eq!(limited("iam", "ListRoles"), json!({"MaxItems": "50"}));
         assert_eq!(limited("config", "DescribeConformancePacks"), json!({"Limit": 20}));
         assert_eq!(limited("sns", "ListTopics"), json!({}));
     }

@@ -34,11 +34,15 @@ impl Located {
     }
 }
 
-/// Returns the types that an ARN may be of. Some share their form, as the two kinds of alarm do.
+/// Returns the types that an ARN may be of. Some share their form, as the two kinds of alarm do, and some have ARNs
+/// whose form isn't described.
 pub fn types_of_arn(arn: &str) -> impl Iterator<Item = ListedType> {
     let name = resource_of(arn).map(|(name, _)| name);
-    ListedType::all()
-        .filter(move |listed| listed.kind.arn.is_some_and(|form| name == form.trail_name.or(Some(listed.kind.name))))
+    let service = arn.split(':').nth(2);
+    ListedType::all().filter(move |ListedType { kind, listing }| match kind.arn {
+        Some(form) => name == form.trail_name.or(Some(kind.name)),
+        None => name.is_none() && service == Some(kind.service) && !listing.arn.is_empty(),
+    })
 }
 
 /// Whether an ARN is that of the resource, or of a part of it such as a table's stream.
