@@ -1,8 +1,10 @@
 """For each resource type: an update that only adds defaults, quotes values or changes a description changes nothing else."""
 
+import contextlib
 import json
 import re
 
+import config_schemas
 import psycopg
 import pytest
 import redis
@@ -204,18 +206,28 @@ class Account:
         return {one["eventID"]: one["eventName"] for one in found if one["userAgent"] == "cloudformation.amazonaws.com"}
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def own_account():
     with temporary_account() as session:
         yield Account(session)
 
 
-@pytest.mark.no_retry
-def test_defaults_quotes_and_descriptions_change_nothing_else(own_account):
-    stack, client = Stack(own_account), own_account.client
+@pytest.fixture(scope="module")
+def parameters():
+    return {"Subscriber": {"Type": "String", "Default": Subscriber().url("/orders")}}
+
+
+@pytest.fixture(scope="module")
+def stack(own_account, parameters):
+    stack = Stack(own_account)
     resources = {logical: one for logical, (one, _) in RESOURCES.items()}
-    parameters = {"Subscriber": {"Type": "String", "Default": Subscriber().url("/orders")}}
     assert stack.create({"Parameters": parameters, "Resources": resources}) == "CREATE_COMPLETE", stack.reasons()
+    return stack
+
+
+@pytest.mark.no_retry
+def test_defaults_quotes_and_descriptions_change_nothing_else(own_account, stack, parameters):
+    client = own_account.client
     ids = stack.ids()
     assert_in_sync(stack)
 
@@ -267,3 +279,21 @@ def test_defaults_quotes_and_descriptions_change_nothing_else(own_account):
     [rule] = client("config").describe_config_rules(ConfigRuleNames=[ids["Rule"]])["ConfigRules"]
     assert rule["Description"] == "second"
     assert stack.reasons() == "The following properties have no effect in this region: [Description]"
+
+
+def test_every_recorded_item_has_awss_schema(own_account, stack):
+    """It is the last test, because it changes the stack's recorder."""
+    config = own_account.client("config")
+    own_account.client("iam").attach_role_policy(
+        RoleName=stack.ids()["ConfigRole"], PolicyArn="arn:aws:iam::aws:policy/service-role/AWS_ConfigRole")
+    own_account.client("inspector2").enable(resourceTypes=["EC2"])
+    [recorder] = config.describe_configuration_recorders()["ConfigurationRecorders"]
+    group = {"allSupported": True, "includeGlobalResourceTypes": True}
+    config.put_configuration_recorder(
+        ConfigurationRecorder={"name": recorder["name"], "roleARN": recorder["roleARN"], "recordingGroup": group})
+    # These need a running instance, and have their cases in test_config_catalog.py and test_config_scaling.py.
+    slow = config_schemas.OF_MANAGED_NODES | {"AWS::ElasticBeanstalk::Environment"}
+    kinds = config_schemas.recorded_types() - slow
+    with contextlib.suppress(AssertionError):
+        until(lambda: config_schemas.problems(config, kinds), lambda problems: not problems, TIMEOUT_S)
+    assert config_schemas.problems(config, kinds) == []

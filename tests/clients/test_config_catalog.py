@@ -5,6 +5,7 @@ import json
 import pathlib
 import re
 
+import config_schemas
 import pytest
 from calls import make_table, outcome, until
 from ec2_lab import Lab, long_only, tcp_rule
@@ -23,6 +24,7 @@ REQUIRED = {
     "blacklistedActionPattern": "s3:Get*",
     "blockedActionsPatterns": "kms:Decrypt",
     "controlPolicy": policy(allow("s3:GetObject", "*", Principal={"AWS": "444455556666"})),
+    "desyncMode": "defensive",
     "instanceType": "t3.nano",
     "metricName": "VolumeReadOps",
     "policyARN": "arn:aws:iam::aws:policy/service-role/AWS_ConfigRole",
@@ -417,6 +419,7 @@ def test_instances_and_their_volumes(account):
         account.wait_for_relationships("EC2::Instance", instance.id, ("Is attached to Volume", root))
         account.wait_for_relationships("EC2::Volume", root, ("Is attached to Instance", instance.id))
         account.wait_for_relationships("SSM::ManagedInstanceInventory", instance.id, ("Is associated with PatchCompliance", node))
+        assert config_schemas.problems(account.config, config_schemas.OF_MANAGED_NODES) == []
     until(lambda: account.item("EC2::Instance", instance.id)["configurationItemStatus"], "ResourceDeleted".__eq__, TIMEOUT_S)
 
 

@@ -145,6 +145,13 @@ const KEY_ITEM: ConfigType = ConfigType {
     supplementary: &[("KeyRotationStatus", of_key("GetKeyRotationStatus", ""))],
     is_original: true,
     synonyms: &[("aWSAccountId", "awsaccountId")],
+    complete: |draft| {
+        // In AWS's item, the entry is only whether the key is rotated.
+        if let Some(rotation) = draft.supplementary.remove("KeyRotationStatus") {
+            draft.supplementary.insert("KeyRotationStatus", rotation["keyRotationEnabled"].clone());
+            draft.supplementary.insert("KeyRotation", rotation);
+        }
+    },
     propose: Some(crate::proposals::key),
     ..ConfigType::DEFAULT
 };

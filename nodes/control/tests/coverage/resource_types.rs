@@ -41,8 +41,12 @@ fn types() -> Vec<&'static ResourceType> {
     all
 }
 
-/// Whether AWS Config's model has the type, and no description records anything under its name.
+/// Whether AWS Config's model has the type, and no description records anything under its name. A type whose service
+/// the region lacks, such as a function of CDK's, exists only as a record in its stack.
 fn is_missing_from_config(kind: &ResourceType) -> bool {
+    if described_services().iter().all(|(service, _)| service.name() != kind.service) {
+        return false;
+    }
     let model = include_str!("../../../../cluster/protocols/models/config.json");
     model.contains(&format!("\"{}\"", kind.name)) && types().iter().all(|other| other.config_name() != Some(kind.name))
 }

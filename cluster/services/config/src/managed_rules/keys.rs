@@ -31,7 +31,8 @@ pub(super) static RULES: &[ManagedRule] = &[
     rule(
         "CMK_BACKING_KEY_ROTATION_ENABLED",
         KEY,
-        Is("KeyRotationStatus/keyRotationEnabled", "true"),
+        // Before format 9, the entry is the API's response.
+        Any(&[Is("KeyRotationStatus", "true"), Is("KeyRotationStatus/keyRotationEnabled", "true")]),
         "The key isn't rotated.",
     )
     .when(All(&[Is("/keyManager", "CUSTOMER"), Is("/keySpec", "SYMMETRIC_DEFAULT")]))

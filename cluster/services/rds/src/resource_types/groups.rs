@@ -144,7 +144,7 @@ pub const SUBSCRIPTION: ResourceType = ResourceType {
             .read_by("ListTagsForResource", "/TagList/*"),
     ),
     stack: Some(&SUBSCRIPTION_STACK),
-    config: Some(&ConfigType::DEFAULT),
+    config: Some(&SUBSCRIPTION_ITEM),
     ..BASE
 };
 
@@ -163,4 +163,14 @@ const SUBSCRIPTION_STACK: StackType = StackType {
         ..Rules::NONE
     },
     ..StackType::DEFAULT
+};
+
+const SUBSCRIPTION_ITEM: ConfigType = ConfigType {
+    // The API has a space between the date and the time.
+    complete: |draft| {
+        if let Some(Value::String(time)) = draft.configuration.get_mut("subscriptionCreationTime") {
+            *time = format!("{}Z", time.replace(' ', "T"));
+        }
+    },
+    ..ConfigType::DEFAULT
 };
