@@ -63,7 +63,7 @@ fn update_target(update: &Update<'_>) -> Vec<Step> {
 const TARGET: ResourceType = ResourceType {
     name: "AWS::ApplicationAutoScaling::ScalableTarget",
     arn: Some(ArnForm { has_id: false, ..ArnForm::new("scalable-target") }),
-    find: Some(Find::new("DescribeScalableTargets", "/ScalableTargets/0", |id| describe_request(id))),
+    find: Some(Find::new("DescribeScalableTargets", "/ScalableTargets/0", describe_request)),
     listing: Some(Listing {
         more: &[TARGETS.with(|_| json!({"ServiceNamespace": "rds"}))],
         id: "/Id",

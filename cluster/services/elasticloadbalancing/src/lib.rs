@@ -30,6 +30,8 @@ mod tags;
 mod target_groups;
 mod targets;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 pub use certificate_requests::CertificateRequests;
 pub use context::Context;
