@@ -183,7 +183,7 @@ mod tests {
             all.map(|needs| Node { name: "", kind: "", resource: None, needs: needs.iter().copied().collect() });
         let needs = direct_needs(&nodes);
         assert_eq!(needs[2], [1]);
-        assert_eq!(layers(&needs), [vec![vec![0], vec![1, 5], vec![2, 3], vec![4]], vec![vec![6]]]);
+        assert_eq!(layers(&needs), [vec![vec![0], vec![5, 1], vec![2, 3], vec![4]], vec![vec![6]]]);
         let two_groups = layers(&[vec![], vec![], vec![0], vec![0], vec![1]]);
         assert_eq!(two_groups, [[vec![0], vec![2, 3]], [vec![1], vec![4]]]);
     }

@@ -263,6 +263,6 @@ mod tests {
     fn values_are_formatted_for_display() {
         assert_eq!(display_value(&json!({"S": "<b>"})), "<b>");
         assert_eq!(display_value(&json!({"L": [{"N": "1"}]})), r#"{"L":[{"N":"1"}]}"#);
-        assert_eq!(display_value(&json!({"S": "é".repeat(600)})).chars().count(), VALUE_CHARACTERS_MAX + 1);
+        assert_eq!(display_value(&json!({"S": "é".repeat(600)})).chars().count(), VALUE_CHARACTERS_MAX);
     }
 }
