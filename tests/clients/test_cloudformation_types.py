@@ -296,4 +296,5 @@ def test_every_recorded_item_has_awss_schema(own_account, stack):
     kinds = config_schemas.recorded_types() - slow
     with contextlib.suppress(AssertionError):
         until(lambda: config_schemas.problems(config, kinds), lambda problems: not problems, TIMEOUT_S)
-    assert config_schemas.problems(config, kinds) == []
+    problems = config_schemas.problems(config, kinds)
+    assert not problems, "\n".join(problems)

@@ -15,7 +15,7 @@ from typing import Any
 
 import botocore.session
 
-from .differences import DIFFERENCES
+from .differences import DIFFERENCES, UNSET
 
 Json = dict[str, Any]
 
@@ -23,13 +23,13 @@ FOLDER = pathlib.Path(__file__).parent
 HERE = FOLDER.parents[2]
 PUBLISHED: dict[str, dict[str, str] | None] = json.loads((FOLDER / "types.json").read_text())
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
-PYTHON_TYPES = {"boolean": [bool], "integer": [int], "float": [int, float], "number": [int, float]}
+PYTHON_TYPES: dict[str, list[type]] = {"boolean": [bool], "integer": [int], "float": [int, float], "number": [int, float]}
 # AWS's items repeat the tags too, but a query reads them from `tags`.
 TAGS = {"+Tags", "+.Tags", "+BucketTaggingConfiguration"}
 # These exist only for an instance with a running agent.
 OF_MANAGED_NODES = {f"AWS::SSM::{name}" for name in ("AssociationCompliance", "ManagedInstanceInventory", "PatchCompliance")}
 
-# The model and the shape of the description that a type's configuration begins as.
+# The model and the shapes of the descriptions that a type's configuration begins as.
 SHAPES = {
     "AutoScaling": ("autoscaling", {"AutoScalingGroup": "", "LaunchConfiguration": "", "ScalingPolicy": "",
                                     "ScheduledAction": "ScheduledUpdateGroupAction"}),
@@ -45,7 +45,8 @@ SHAPES = {
     "ElasticBeanstalk": ("elasticbeanstalk", {name: f"{name}Description"
                                               for name in ("Application", "ApplicationVersion", "Environment")}),
     "ElasticLoadBalancingV2": ("elbv2", {"Listener": "", "LoadBalancer": "", "TargetGroup": ""}),
-    "IAM": ("iam", {"Group": "GroupDetail", "Policy": "ManagedPolicyDetail", "Role": "RoleDetail", "User": "UserDetail"}),
+    "IAM": ("iam", {"Group": "GroupDetail", "Policy": "ManagedPolicyDetail", "Role": "Role RoleDetail",
+                    "User": "UserDetail"}),
     "InspectorV2": ("inspector2", {"Filter": "FilterCriteria"}),
     "KMS": ("kms", {"Key": "KeyMetadata"}),
     "RDS": ("rds", {"DBInstance": "", "DBSnapshot": "", "DBSubnetGroup": "", "EventSubscription": ""}),
@@ -106,7 +107,8 @@ def api_of(kind: str, is_pascal_case: bool) -> dict[str, str]:
         return {}
     # Only this part of a filter's item is the API's.
     root = ".FilterCriteria" if service == "InspectorV2" else ""
-    return dict(shape_paths(service_model(model).shape_for(shapes[name] or name), root, is_pascal_case))
+    found = [service_model(model).shape_for(shape) for shape in (shapes[name] or name).split()]
+    return dict(path for shape in found for path in shape_paths(shape, root, is_pascal_case))
 
 
 def members(value: Any, path: str, documents: set[str]) -> Iterator[tuple[str, Any]]:
@@ -188,5 +190,7 @@ def problems(config: Any, kinds: set[str]) -> list[str]:
             continue
         actual = differences(kind, own)
         found += [f"{kind}: {one}" for one in sorted(actual - listed(kind))]
-        found += [f"{kind}: {one} is listed needlessly" for one in sorted(listed(kind) - actual)]
+        # Whether a setting is used depends on the tests that ran before.
+        optional = set(DIFFERENCES[UNSET].get(kind.removeprefix("AWS::"), "").split())
+        found += [f"{kind}: {one} is listed needlessly" for one in sorted(listed(kind) - actual - optional)]
     return found

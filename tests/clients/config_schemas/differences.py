@@ -5,10 +5,12 @@ dot leads into the configuration, and any other into the supplementary configura
 """
 
 # It may only shrink.
-DIFFERENCES_MAX = 138
+DIFFERENCES_MAX = 137
+
+UNSET = "The tested resource doesn't use the setting. An item has it when its resource does."
 
 DIFFERENCES = {
-    "The tested resource doesn't use the setting. An item has it when its resource does.": {
+    UNSET: {
         "CloudFormation::Stack": "-ParentStackId",
         "Config::ConfigurationRecorder": "-.RecordingGroup.RecordingStrategy",
         "Config::ConformancePack": "-.DeliveryS3Bucket -.DeliveryS3KeyPrefix",
@@ -94,7 +96,7 @@ DIFFERENCES = {
         "EC2::VPCGatewayAttachment": "+.Id",
         "IAM::InstanceProfile": "+.CreateDate +.InstanceProfileId",
         "IAM::OIDCProvider": "+.ClientIDList +.CreateDate",
-        "IAM::Role": "+.maxSessionDuration +AttachedManagedPolicies +RolePolicyList",
+        "IAM::Role": "+AttachedManagedPolicies +RolePolicyList",
         "IAM::SAMLProvider": "+.CreateDate +.ValidUntil",
         "IAM::ServerCertificate": "+.Expiration +.ServerCertificateId +.UploadDate",
         "IAM::User": "+AttachedManagedPolicies +GroupList +UserPolicyList",

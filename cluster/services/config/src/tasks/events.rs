@@ -220,6 +220,7 @@ mod tests {
 
     #[test]
     fn a_call_is_about_the_types_that_it_names() {
+        breakwater_control::install_descriptions();
         let mut tagging = event(1, "ec2", "CreateTags", json!({}));
         tagging.resources.push("arn:aws:ec2:us-east-1:111122223333:subnet/subnet-1".to_owned());
         let about = |event: &Event| {
