@@ -19,7 +19,6 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Fixture {
-        breakwater_control::install_descriptions();
         let node = TestNode::start().await.unwrap();
         let ctx = Arc::new(Context::new(&node.platform, "http://127.0.0.1:4566".to_owned()));
         node.platform.mount(&SERVICE, &ctx);

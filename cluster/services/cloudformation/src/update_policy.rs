@@ -145,7 +145,9 @@ mod tests {
         assert_eq!(policy.rolling, None);
         let replaces = |name: &str| {
             let new = Map::from_iter([(name.to_owned(), json!("2"))]);
-            policy.with_replacements(Comparison::new(&GROUP, &Map::new(), &new)).is_replacement()
+            policy
+                .with_replacements(Comparison::new(crate::resource_types::group_type(), &Map::new(), &new))
+                .is_replacement()
         };
         assert_eq!(["LaunchConfigurationName", "MaxSize"].map(replaces), [true, false]);
     }

@@ -42,7 +42,8 @@ const ALARM_STACK: StackType = StackType {
     attributes: |_, description| json!({"Arn": description["AlarmArn"]}),
     rules: Rules {
         defaults: |properties| {
-            json!({"DatapointsToAlarm": properties.get("EvaluationPeriods"), "EvaluateLowSampleCountPercentile": "evaluate",
+            json!({"DatapointsToAlarm": properties.get("EvaluationPeriods"),
+                "EvaluateLowSampleCountPercentile": "evaluate",
                 "Metrics/ReturnData": true, "TreatMissingData": "missing"})
         },
         unordered: &["AlarmActions", "InsufficientDataActions", "OKActions"],

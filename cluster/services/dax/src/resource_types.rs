@@ -83,7 +83,8 @@ const CLUSTER_STACK: StackType = StackType {
         optional: &["Description"],
         converted: |Observed { description: cluster, .. }| {
             json!({"IAMRoleARN": cluster["IamRoleArn"], "ReplicationFactor": cluster["TotalNodes"],
-                "SubnetGroupName": cluster["SubnetGroup"], "ParameterGroupName": cluster["ParameterGroup"]["ParameterGroupName"]})
+                "SubnetGroupName": cluster["SubnetGroup"],
+                "ParameterGroupName": cluster["ParameterGroup"]["ParameterGroupName"]})
         },
         ..Drift::DEFAULT
     },

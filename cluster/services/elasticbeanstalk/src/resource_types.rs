@@ -58,7 +58,10 @@ fn target(properties: &Properties, member: &str, id: &str) -> Value {
 
 /// The members of an update for `OptionSettings`: the options that differ, and those that were removed.
 fn changed_options(update: &Update<'_>) -> Properties {
-    let name = |option: &Value| json!({"Namespace": option["Namespace"], "OptionName": option["OptionName"], "ResourceName": option["ResourceName"]});
+    let name = |option: &Value| {
+        json!({"Namespace": option["Namespace"], "OptionName": option["OptionName"],
+            "ResourceName": option["ResourceName"]})
+    };
     let (old, new) = (list(&update.old.effective, OPTIONS), list(&update.new.effective, OPTIONS));
     let changed = Vec::from_iter(new.iter().filter(|option| !old.contains(option)).cloned());
     let removed = Vec::from_iter(old.iter().map(name).filter(|one| new.iter().all(|other| name(other) != *one)));
@@ -105,7 +108,8 @@ const APPLICATION_STACK: StackType = StackType {
     rules: Rules {
         defaults: |_| {
             json!({"Description": "",
-                LIFECYCLE: {"VersionLifecycleConfig": {"MaxAgeRule": {"Enabled": false}, "MaxCountRule": {"Enabled": false}}}})
+                LIFECYCLE: {"VersionLifecycleConfig": {"MaxAgeRule": {"Enabled": false},
+                "MaxCountRule": {"Enabled": false}}}})
         },
         is_untagged: true,
         ..Rules::NONE

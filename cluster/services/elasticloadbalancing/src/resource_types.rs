@@ -183,7 +183,10 @@ const BALANCER_STACK: StackType = StackType {
             "LoadBalancerName": balancer["LoadBalancerName"], "SecurityGroups": balancer["SecurityGroups"]})
     },
     rules: Rules {
-        defaults: |_| json!({"EnablePrefixForIpv6SourceNat": "off", "IpAddressType": "ipv4", "Scheme": "internet-facing", "Type": "application"}),
+        defaults: |_| {
+            json!({"EnablePrefixForIpv6SourceNat": "off", "IpAddressType": "ipv4", "Scheme": "internet-facing",
+                "Type": "application"})
+        },
         refused: &[
             "EnablePrefixForIpv6SourceNat",
             "EnforceSecurityGroupInboundRulesOnPrivateLinkTraffic",

@@ -238,7 +238,6 @@ mod tests {
 
     /// Each difference as `TYPE PATH`.
     fn differences(kind: &str, expected: Value, actual: Value) -> Vec<String> {
-        breakwater_control::install_descriptions();
         let kind = crate::resource_types::find(kind).unwrap();
         let interpreted = Interpreted::new(kind, expected.as_object().unwrap());
         let comparer =

@@ -90,6 +90,8 @@ pub fn lifecycle(kind: &ResourceType) -> &'static dyn Lifecycle<Worker> {
 
 /// Returns the stack type with this name.
 pub fn find(name: &str) -> Option<&'static ResourceType> {
+    #[cfg(test)]
+    breakwater_control::install_descriptions();
     let described = catalog::find(name).filter(|kind| kind.stack.is_some());
     described.or_else(|| custom::is_custom_type(name).then_some(&custom::CUSTOM))
 }

@@ -112,7 +112,7 @@ fn update(kind: &'static ResourceType, comparison: &Comparison) -> Vec<Step> {
         token,
         is_rollback: false,
     };
-    let tags = kind.stack_tagging().iter().flat_map(|tagging| {
+    let tags = kind.stack_tagging().into_iter().flat_map(|tagging| {
         let change = TagChange::between(&tagging.own(&old.effective), &tagging.own(&new.effective));
         tagging.steps("id", &Value::Null, &change, Default::default())
     });

@@ -4,7 +4,6 @@ use breakwater_descriptions::stack::{Comparison, Effect};
 use serde_json::{Value, json};
 
 fn compare(kind: &str, old: Value, new: Value) -> Comparison {
-    breakwater_control::install_descriptions();
     Comparison::new(super::find(kind).unwrap(), old.as_object().unwrap(), new.as_object().unwrap())
 }
 

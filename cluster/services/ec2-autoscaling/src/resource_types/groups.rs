@@ -138,7 +138,8 @@ fn defaults(_: &Properties) -> Value {
         "CapacityRebalance": false, "Cooldown": "300", "DefaultInstanceWarmup": -1, "DeletionProtection": "none",
         "DesiredCapacityType": "units", "HealthCheckGracePeriod": 0, "HealthCheckType": "EC2",
         "InstanceMaintenancePolicy": {"MaxHealthyPercentage": -1, "MinHealthyPercentage": -1}, "MaxInstanceLifetime": 0,
-        "NewInstancesProtectedFromScaleIn": false, "SkipZonalShiftValidation": false, "TerminationPolicies": ["Default"]})
+        "NewInstancesProtectedFromScaleIn": false, "SkipZonalShiftValidation": false,
+        "TerminationPolicies": ["Default"]})
 }
 
 /// CloudFormation adds the waits for its instances, and the rolling updates.

@@ -216,7 +216,8 @@ const GROUP_STACK: StackType = StackType {
     },
     drift: Drift {
         converted: |Observed { description: group, .. }| {
-            json!({"GroupDescription": group["Description"], "SecurityGroupIngress": read_rules(&group["IpPermissions"], "Source"),
+            json!({"GroupDescription": group["Description"],
+                "SecurityGroupIngress": read_rules(&group["IpPermissions"], "Source"),
                 "SecurityGroupEgress": read_rules(&group["IpPermissionsEgress"], "Destination")})
         },
         // A group whose template has no outbound rule keeps the default one.

@@ -43,7 +43,8 @@ fn launch(properties: &Properties) -> Option<Step> {
     let mut converted = json!({
         "MinCount": 1,
         "MaxCount": 1,
-        "CreditSpecification": request["CreditSpecification"].get("CPUCredits").map(|option| json!({"CpuCredits": option})),
+        "CreditSpecification":
+            request["CreditSpecification"].get("CPUCredits").map(|option| json!({"CpuCredits": option})),
         PROFILE: profile(properties),
         "Monitoring": properties.get("Monitoring").map(|is_enabled| json!({"Enabled": is_enabled})),
         "NetworkInterfaces": Vec::from_iter(interfaces),

@@ -72,7 +72,8 @@ const INTERFACE_STACK: StackType = StackType {
     rules: Rules {
         defaults: |_| {
             json!({"Description": "", "EnablePrimaryIpv6": false, "InterfaceType": "interface", "Ipv4PrefixCount": 0,
-                "Ipv6AddressCount": 0, "Ipv6PrefixCount": 0, "SecondaryPrivateIpAddressCount": 0, "SourceDestCheck": true})
+                "Ipv6AddressCount": 0, "Ipv6PrefixCount": 0, "SecondaryPrivateIpAddressCount": 0,
+                "SourceDestCheck": true})
         },
         refused: &[
             "ConnectionTrackingSpecification",

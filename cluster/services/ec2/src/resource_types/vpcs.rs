@@ -169,7 +169,8 @@ const SUBNET_STACK: StackType = StackType {
     },
     rules: Rules {
         defaults: |_| {
-            json!({"AssignIpv6AddressOnCreation": false, "EnableDns64": false, "Ipv6Native": false, MAPS_PUBLIC_IP: false,
+            json!({"AssignIpv6AddressOnCreation": false, "EnableDns64": false, "Ipv6Native": false,
+                MAPS_PUBLIC_IP: false,
                 DNS_OPTIONS: {}, "PrivateDnsNameOptionsOnLaunch/EnableResourceNameDnsAAAARecord": false,
                 "PrivateDnsNameOptionsOnLaunch/EnableResourceNameDnsARecord": false,
                 "PrivateDnsNameOptionsOnLaunch/HostnameType": "ip-name"})

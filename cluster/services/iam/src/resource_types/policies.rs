@@ -119,7 +119,8 @@ const MANAGED_STACK: StackType = StackType {
                 },
                 |_, response| {
                     json!({"Groups": pluck(&response["PolicyGroups"], "GroupName"),
-                        "Roles": pluck(&response["PolicyRoles"], "RoleName"), "Users": pluck(&response["PolicyUsers"], "UserName")})
+                        "Roles": pluck(&response["PolicyRoles"], "RoleName"),
+                        "Users": pluck(&response["PolicyUsers"], "UserName")})
                 },
             ),
         ],

@@ -103,7 +103,9 @@ fn complete(draft: &mut Draft) {
         draft.supplementary.entry(entry).or_insert(value);
     }
     draft.fill("BucketVersioningConfiguration", &json!({"status": "Off"}));
-    draft.fill("AccessControlList/owner", &json!({"displayName": null}));
+    for account in ["AccessControlList/owner", "AccessControlList/grantList/*/grantee"] {
+        draft.fill(account, &json!({"displayName": null}));
+    }
     draft.edit("BucketLifecycleConfiguration/rules/*", &complete_lifecycle_rule);
     draft.copy("BucketLifecycleConfiguration/rules/*/noncurrentVersionTransitions/*", &[("noncurrentDays", "days")]);
     draft.copy("BucketCrossOriginConfiguration/rules/*", &[("exposeHeaders", "exposedHeaders")]);

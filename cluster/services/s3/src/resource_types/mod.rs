@@ -26,12 +26,14 @@ fn defaults(properties: &Properties) -> Value {
     json!({
         "AbacStatus": "Disabled", "AccelerateConfiguration": {"AccelerationStatus": "Suspended"},
         "AccessControl": acl.unwrap_or("Private"), "BucketNamespace": "global", "ObjectLockEnabled": false,
-        "BucketEncryption": {"ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]},
+        "BucketEncryption":
+            {"ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]},
         "BucketEncryption/ServerSideEncryptionConfiguration/BucketKeyEnabled": false,
         "LifecycleConfiguration/TransitionDefaultMinimumObjectSize": "all_storage_classes_128K",
         "OwnershipControls": {"Rules": [{"ObjectOwnership": ENFORCED}]},
         "PublicAccessBlockConfiguration":
-            {"BlockPublicAcls": true, "BlockPublicPolicy": true, "IgnorePublicAcls": true, "RestrictPublicBuckets": true},
+            {"BlockPublicAcls": true, "BlockPublicPolicy": true, "IgnorePublicAcls": true,
+            "RestrictPublicBuckets": true},
         "VersioningConfiguration": {"Status": if has_object_lock(properties) { "Enabled" } else { "Suspended" }},
     })
 }

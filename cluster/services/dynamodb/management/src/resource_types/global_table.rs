@@ -43,7 +43,8 @@ const GLOBAL_TABLE_STACK: StackType = StackType {
         defaults: |_| {
             json!({"BillingMode": "PROVISIONED", "MultiRegionConsistency": "EVENTUAL",
                 "SSESpecification": {"SSEEnabled": false}, "SSESpecification/SSEType": "KMS",
-                "Replicas/ContributorInsightsSpecification": {"Enabled": false}, "Replicas/DeletionProtectionEnabled": false,
+                "Replicas/ContributorInsightsSpecification": {"Enabled": false},
+                "Replicas/DeletionProtectionEnabled": false,
                 "Replicas/DisassociationProtectionEnabled": false, "Replicas/TableClass": "STANDARD",
                 "TimeToLiveSpecification": {"Enabled": false}})
         },

@@ -337,7 +337,8 @@ fn read_table(target: &Observed<'_>) -> Value {
     json!({
         "BillingMode": table["BillingModeSummary"]["BillingMode"].as_str().unwrap_or("PROVISIONED"),
         "TableClass": table["TableClassSummary"]["TableClass"].as_str().unwrap_or("STANDARD"),
-        "SSESpecification": {"SSEEnabled": encryption["SSEType"] == "KMS", "KMSMasterKeyId": encryption["KMSMasterKeyArn"]},
+        "SSESpecification": {"SSEEnabled": encryption["SSEType"] == "KMS",
+        "KMSMasterKeyId": encryption["KMSMasterKeyArn"]},
         "StreamSpecification": (stream["StreamEnabled"] == true).then_some(stream),
     })
 }
