@@ -33,7 +33,9 @@ def create_site(a):
     listeners = a.elbv2.create_listener(LoadBalancerArn=a.balancer, Protocol="HTTP", Port=80, DefaultActions=a.forward)
     a.listener = listeners["Listeners"][0]["ListenerArn"]
     machine = {"ImageId": BASE_IMAGE, "InstanceType": "t3.micro"}
-    a.autoscaling.create_launch_configuration(LaunchConfigurationName="web", AssociatePublicIpAddress=True, **machine)
+    a.autoscaling.create_launch_configuration(
+        LaunchConfigurationName="web", AssociatePublicIpAddress=True, UserData="PASSWORD=1", **machine
+    )
     a.launch = a.autoscaling.describe_launch_configurations()["LaunchConfigurations"][0]["LaunchConfigurationARN"]
     a.autoscaling.create_auto_scaling_group(
         AutoScalingGroupName="web",
@@ -131,6 +133,7 @@ def test_the_rules_about_launches_follow_the_default_version(account):
         a.put_rule(rule)
     a.wait_for_results(expected)
     assert "UserData" not in a.item("EC2::LaunchTemplate", template)["configuration"]
+    assert "userData" not in a.item("AutoScaling::LaunchConfiguration", a.launch)["configuration"]
     data = {"MetadataOptions": {"HttpTokens": "required"}}
     a.ec2.create_launch_template_version(LaunchTemplateId=template, SourceVersion="1", LaunchTemplateData=data)
     a.ec2.modify_launch_template(LaunchTemplateId=template, DefaultVersion="2")

@@ -1,5 +1,7 @@
 """The Resource Groups Tagging API. test_derived_permissions.py runs it on a resource of every type."""
 
+import json
+
 import pytest
 from calls import outcome
 from derived.account import Account
@@ -172,3 +174,24 @@ def test_reads_need_no_permission_of_the_service_but_changes_do(own, tagging):
     other = own.create_user(allow(["sns:*", "iam:ListAccountAliases"], "*"))
     other.wait_until_allowed()
     assert outcome(other.client(TAGGING).get_resources) == "AccessDeniedException"
+
+
+def test_another_accounts_resources_are_neither_read_nor_tagged(own, tagging, session):
+    s3, ssm = session.client("s3"), session.client("ssm")
+    bucket, document = name("private").lower(), name("shared")
+    s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": pairs({"owner": "other"})})
+    step = {"action": "aws:runShellScript", "name": "run", "inputs": {"runCommand": ["true"]}}
+    content = json.dumps({"schemaVersion": "2.2", "mainSteps": [step]})
+    ssm.create_document(Name=document, Content=content, DocumentType="Command", Tags=pairs({"owner": "other"}))
+    ssm.modify_document_permission(Name=document, PermissionType="Share", AccountIdsToAdd=[own.id])
+    other = session.client("sts").get_caller_identity()["Account"]
+    arns = [f"arn:aws:s3:::{bucket}", own.arn("ssm", f"document/{document}").replace(own.id, other)]
+    assert set(search(session.client(TAGGING), ResourceARNList=arns)) == set(arns)
+
+    arns.append(own.arn("ssm", f"document/{arns[1]}"))
+    assert search(tagging, ResourceARNList=arns) == {}
+    assert set(tagging.tag_resources(ResourceARNList=arns, Tags={"a": "b"})["FailedResourcesMap"]) == set(arns)
+    ssm.modify_document_permission(Name=document, PermissionType="Share", AccountIdsToRemove=[own.id])
+    ssm.delete_document(Name=document)
+    s3.delete_bucket(Bucket=bucket)

@@ -126,14 +126,16 @@ impl SortedListings {
         for prefix in query.prefixes {
             for entry in store.entries(call, prefix).await? {
                 let record = from_stored(&entry.value).map_err(AwsError::internal)?;
-                let name = name(&record, &entry.key).filter(|name| !is_listed(name));
+                let name = name(&record, &entry.key);
                 all.extend(name.map(|name| ((name, entry.key.to_vec()), record)));
             }
         }
         all.sort_by(|((a, _), _), ((b, _), _)| compare(a, b));
-        let (index, mut items): (Vec<_>, Vec<R>) = all.into_iter().unzip();
-        items.truncate(limit);
-        let next = next(&index);
+        // The index has the earlier pages too, because a caller may send an earlier token again.
+        let (index, records): (Vec<_>, Vec<R>) = all.into_iter().unzip();
+        let start = index.partition_point(|(name, _)| is_listed(name));
+        let items = records.into_iter().skip(start).take(limit).collect();
+        let next = next(&index[start..]);
         if next.is_some() {
             self.insert(&owner, &cursor, Arc::new(index));
         }

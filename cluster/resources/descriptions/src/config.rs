@@ -29,7 +29,9 @@ pub struct ConfigType {
     /// The entries of `supplementaryConfiguration` without which a resource isn't recorded. A setting that isn't
     /// configured is omitted.
     pub supplementary: &'static [(&'static str, Query)],
-    /// The members that change without a call. They aren't recorded.
+    /// Whether a resource is recorded even if the role may not read its tags. Earlier releases didn't read them.
+    pub are_tags_optional: bool,
+    /// The members that aren't recorded, because they change without a call or may be secret.
     pub volatile: &'static [&'static str],
     /// Whether the type was recorded before format 8. Such types have their times as numbers before format 9.
     pub is_original: bool,
@@ -64,6 +66,7 @@ impl ConfigType {
         arn_prefix: None,
         affected_by: &[],
         supplementary: &[],
+        are_tags_optional: false,
         volatile: &[],
         is_original: false,
         since_format: formats::RECOVERY,

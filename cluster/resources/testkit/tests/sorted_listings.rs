@@ -126,3 +126,17 @@ async fn tokens_of_earlier_releases_are_valid() {
     let error = node.invoke("scores", "ListScores", json!({"token": "%"})).await.unwrap_err();
     assert_eq!(error.code, "ValidationException");
 }
+
+#[tokio::test]
+async fn an_earlier_token_returns_its_own_page_again() {
+    let (node, _) = start().await;
+    let mut token = Value::Null;
+    list(&node, &mut token, 1).await;
+    let earlier = token.clone();
+    let second_page = list(&node, &mut token, 1).await;
+    list(&node, &mut token, 4).await;
+    // Each of the two nodes responds once. One of them built its index at a later page.
+    for _ in 0..2 {
+        assert_eq!(list(&node, &mut earlier.clone(), 1).await, second_page);
+    }
+}

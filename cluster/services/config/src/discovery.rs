@@ -106,7 +106,7 @@ impl Scanner<'_> {
         if let Some(tagging) = &kind.described.tagging {
             match tagging.read(&role, service, ids.own, &draft.configuration).await {
                 Ok(read) => tags = Some(read),
-                Err(e) if kind.fails_recorder(&e) => return Err(e),
+                Err(e) if e.status >= 500 || !kind.item.are_tags_optional => return Err(e),
                 Err(_) => optional.denied.extend(tagging.query(service).map(|query| query.operation)),
             }
         }

@@ -256,7 +256,7 @@ const PACK_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
-const PACK_ITEM: ConfigType = ConfigType { keeps_spelling: true, ..ConfigType::DEFAULT };
+const PACK_ITEM: ConfigType = ConfigType { are_tags_optional: true, keeps_spelling: true, ..ConfigType::DEFAULT };
 
 /// As at AWS, a recorder starts when there is a channel.
 struct Channel;

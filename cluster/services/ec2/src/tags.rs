@@ -99,7 +99,7 @@ impl ChangeRequest {
             };
             let mut keys: Vec<String> = self.tags.iter().map(|tag| tag.key.clone()).collect();
             if keys.is_empty() && is_deletion {
-                keys = store.tags(id)?.into_keys().collect();
+                keys = store.tags(id)?.into_keys().filter(|key| !is_system_tag(key)).collect();
             }
             for tag in &self.tags {
                 target = target.with(format!("aws:RequestTag/{}", tag.key), tag.value.as_deref().unwrap_or_default());

@@ -42,6 +42,12 @@ impl<'a> ParsedArn<'a> {
         resource.arn == format!("arn:aws:{}:{}:{account}:{}", self.service, self.region, self.resource)
     }
 
+    /// Whether an id from this ARN can't lead to another account. Reads aren't authorized, so a bucket's name or a nested
+    /// ARN is only compared with the account's own list.
+    fn stays_in(&self, scope: &Scope) -> bool {
+        self.account == scope.account.as_str() && !self.resource.contains("arn:")
+    }
+
     /// Returns the ids that the resource may have if it is of this type.
     fn ids(&self, of_type: TaggableType) -> Vec<String> {
         let name = self.resource.split_once([':', '/']).map_or(self.resource, |(_, name)| name);
@@ -75,7 +81,8 @@ impl Lookup<'_> {
         for &of_type in self.types {
             let is_candidate = |arn: &&ParsedArn<'a>| !resources.contains_key(arn.text) && self.may_name(arn, of_type);
             let candidates = Vec::from_iter(arns.iter().filter(is_candidate).copied());
-            match of_type.kind.find.as_ref().filter(|_| of_type.arn.has_id) {
+            let can_find = of_type.arn.has_id && candidates.iter().all(|arn| arn.stays_in(self.scope));
+            match of_type.kind.find.as_ref().filter(|_| can_find) {
                 _ if candidates.is_empty() => {}
                 Some(find) => {
                     for chunk in candidates.chunks(CONCURRENCY_MAX) {

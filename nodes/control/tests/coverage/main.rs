@@ -1,5 +1,6 @@
 //! Tests that are derived from the list of services. `scripts/coverage` writes the tables that two of them check.
 
+mod enforcement;
 mod resource_types;
 
 use breakwater_aws::coverage::Covered;

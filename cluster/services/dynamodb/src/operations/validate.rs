@@ -100,7 +100,7 @@ impl Constraints {
                 let at = format!("tags.{}.member.key", n + 1);
                 self.fail("", &at, "Member must have length greater than or equal to 1");
             }
-            if tag.key.starts_with("aws:") {
+            if tag.key.to_lowercase().starts_with("aws:") {
                 self.fail(&tag.key, &format!("tags.{}.member.key", n + 1), "Member must not begin with aws:");
             }
             for (field, text, most) in [("key", &tag.key, 128), ("value", &tag.value, 256)] {

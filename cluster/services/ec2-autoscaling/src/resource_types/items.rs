@@ -54,6 +54,8 @@ pub const GROUP_ITEM: ConfigType = ConfigType {
 
 pub const CONFIGURATION_ITEM: ConfigType = ConfigType {
     id: Some("/LaunchConfigurationARN"),
+    // It may have passwords, and an item has more readers than its resource.
+    volatile: &["UserData"],
     links: &[link("Is associated with SecurityGroup", "AWS::EC2::SecurityGroup", "/SecurityGroups/*")],
     ..ConfigType::NEW
 };

@@ -76,6 +76,7 @@ pub const ROLE_ITEM: ConfigType = ConfigType {
 };
 
 pub const INSTANCE_PROFILE_ITEM: ConfigType = ConfigType {
+    are_tags_optional: true,
     id: Some("/InstanceProfileId"),
     keeps_spelling: true,
     links: &[joined("Contains Role", ROLE_TYPE, Source::Own("/Roles/*"), "/RoleId").named("/RoleName")],
@@ -84,6 +85,7 @@ pub const INSTANCE_PROFILE_ITEM: ConfigType = ConfigType {
 };
 
 pub const MANAGED_ITEM: ConfigType = ConfigType {
+    are_tags_optional: true,
     name: Some(POLICY_TYPE),
     list: Some(POLICY_DETAILS),
     id: Some("/PolicyId"),
@@ -99,6 +101,7 @@ pub const MANAGED_ITEM: ConfigType = ConfigType {
 };
 
 pub const OIDC_ITEM: ConfigType = ConfigType {
+    are_tags_optional: true,
     keeps_spelling: true,
     extras: &[(
         Target::Merged,

@@ -75,6 +75,7 @@ const DOCUMENT_STACK: StackType = StackType {
 };
 
 const DOCUMENT_ITEM: ConfigType = ConfigType {
+    are_tags_optional: true,
     keeps_spelling: true,
     extras: &[(
         Target::Entry("AccountIds"),
