@@ -18,7 +18,7 @@ const PAGE_SIZE_MAX: i64 = 1_000;
 pub type Named = (String, Value);
 
 impl Invocation<'_> {
-    /// The whole of a usual Describe operation: the records with these ids, or all, filtered and paged under `member`.
+    /// A complete, usual Describe operation: the records with these ids, or all, filtered and paged under `member`.
     pub async fn describe<R: Resource>(
         &self,
         member: &str,

@@ -78,9 +78,9 @@ pub fn dhcp_options(set: Value) -> Value {
 
 /// Keeps these members of an association, with its id as `Id`. It returns null if the first of them is missing.
 pub fn association(value: &Value, id: &str, members: &[&str]) -> Value {
-    let mut kept = pick(value, members);
-    kept["Id"] = value[id].clone();
-    keep_if(members.first().is_some_and(|first| value[*first].is_string()), kept)
+    let mut picked = pick(value, members);
+    picked["Id"] = value[id].clone();
+    keep_if(members.first().is_some_and(|first| value[*first].is_string()), picked)
 }
 
 pub fn gateway_attachment(gateway: Value) -> Value {

@@ -77,9 +77,9 @@ pub const SAML: ResourceType = ResourceType {
         ..Listing::new(
             "SAML providers",
             query("iam", "ListSAMLProviders", "/SAMLProviderList/*").map(|provider| {
-                let mut kept = pick(&provider, &["Arn", "CreateDate", "ValidUntil"]);
-                kept["Name"] = last_segment(&provider["Arn"]);
-                kept
+                let mut picked = pick(&provider, &["Arn", "CreateDate", "ValidUntil"]);
+                picked["Name"] = last_segment(&provider["Arn"]);
+                picked
             }),
         )
     }),

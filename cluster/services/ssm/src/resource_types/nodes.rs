@@ -35,10 +35,10 @@ fn compliance(summary: &Value, compliance_type: &str) -> Value {
     let Some(node) = summary["ResourceId"].as_str().filter(|_| summary["ComplianceType"] == compliance_type) else {
         return Value::Null;
     };
-    let mut kept =
+    let mut picked =
         pick(summary, &["ComplianceType", "Status", "OverallSeverity", "CompliantSummary", "NonCompliantSummary"]);
-    (kept["Id"], kept["InstanceId"]) = (json!(format!("{INVENTORY_TYPE}/{node}")), json!(node));
-    kept
+    (picked["Id"], picked["InstanceId"]) = (json!(format!("{INVENTORY_TYPE}/{node}")), json!(node));
+    picked
 }
 
 const fn of_node(list: Query) -> Source {

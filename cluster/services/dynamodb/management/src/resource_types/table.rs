@@ -384,7 +384,7 @@ const fn scaling(operation: &'static str, path: &'static str) -> Query {
 
 /// Keeps these members, and adds the table of a `ResourceId` such as `table/orders/index/by-date`.
 fn with_table(value: &Value, members: &[&str]) -> Value {
-    let mut kept = pick(value, members);
-    kept["TableName"] = json!(value["ResourceId"].as_str().and_then(|id| id.split('/').nth(1)));
-    kept
+    let mut picked = pick(value, members);
+    picked["TableName"] = json!(value["ResourceId"].as_str().and_then(|id| id.split('/').nth(1)));
+    picked
 }
