@@ -143,11 +143,17 @@ async fn an_arn_is_found_without_a_listing_and_only_in_its_account() {
         "us-east-1:111122223333:note/path/n00001",
         "us-east-1:444455556666:note/n00002",
         "eu-west-1:111122223333:note/n00003",
-        "us-east-1::note/n00004",
     ]
     .map(|rest| format!("arn:aws:notes:{rest}"));
     let lookup = Lookup { reader: &notes, scope: &scope(), types: &types() };
     let resources = lookup.find_all(&ParsedArn::parse_all(&texts).unwrap()).await.unwrap();
     assert_eq!(Vec::from_iter(resources.into_keys()), [&texts[0]]);
     assert_eq!(notes.count_calls("ListNotes"), 0);
+
+    // These could lead to another account, so they are only compared with the account's own list.
+    for text in ["arn:aws:notes:us-east-1::note/n00004", "arn:aws:notes:us-east-1:111122223333:note/arn:aws:n00004"] {
+        let listings = notes.count_calls("ListNotes");
+        assert!(lookup.find_all(&[ParsedArn::parse(text).unwrap()]).await.unwrap().is_empty());
+        assert!(notes.count_calls("ListNotes") > listings, "{text}");
+    }
 }
