@@ -123,7 +123,7 @@ fn row(kind: &ResourceType) -> String {
         cell(Facet::Stack, kind.stack.map(|_| if has_drift { "yes, drift" } else { "yes" })),
         cell(Facet::Config, kind.config_name()),
         cell(Facet::Trail, kind.arn.map(|arn| arn.trail_name.unwrap_or(kind.name))),
-        cell(Facet::Tags, kind.arn.and(kind.tagging).and(Some("yes"))),
+        cell(Facet::Tags, kind.arn.filter(|_| kind.has(Facet::Tags)).and(Some("yes"))),
         cell(Facet::Page, kind.listing.map(|listing| listing.title).filter(|title| !title.is_empty())),
     ];
     format!("| `{}` | {} |\n", kind.name, cells.join(" | "))
