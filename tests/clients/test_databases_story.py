@@ -1,5 +1,5 @@
 """A shop's database from its first day to its worst, with what people type: the aws CLI, psql and pgbench.
-`docs/services/rds/README.md` tells the same."""
+`docs/services/rds/README.md` describes the same steps."""
 
 import datetime
 import json

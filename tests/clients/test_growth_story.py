@@ -1,5 +1,5 @@
 """A growing shop: its database is busy, somebody is told, a read replica helps, and all is well again.
-`docs/services/cloudwatch/README.md` tells the same."""
+`docs/services/cloudwatch/README.md` describes the same steps."""
 
 import json
 import os

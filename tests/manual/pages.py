@@ -103,7 +103,7 @@ def commands(page: str, long: bool) -> Iterator[Command]:
 
 
 def with_prerequisite(path: pathlib.Path, long: bool) -> list[Command]:
-    """The commands of a page, after those of the page that it tells the reader to run first."""
+    """The commands of a page, after those of the page that the reader must run first."""
     text = path.read_text()
     own, first = list(commands(text, long)), FIRST_RUN.search(text)
     return with_prerequisite(path.parent / first[1], long) + own if own and first else own
