@@ -8,6 +8,7 @@ mod down;
 mod env;
 mod generate;
 mod host_profile;
+mod identity;
 mod image;
 mod init;
 mod input;
@@ -16,6 +17,7 @@ mod logs;
 mod node;
 mod output;
 mod peer;
+mod run;
 mod shell;
 mod status;
 mod trail_files;
@@ -65,8 +67,10 @@ enum Command {
     Status(status::ShowStatus),
     /// Prints a link that signs in to the web console once.
     Console(console::Console),
-    /// Prints the shell variables with which the CDK, the SDKs and Terraform use the region over HTTPS.
+    /// Prints the environment variables with which the SDKs, the CDK and Terraform use the region.
     Env(env::Env),
+    /// Runs a command with the region's endpoint and an access key in its environment.
+    Run(run::Run),
     /// Shows the logs of hosts.
     Logs(logs::Logs),
     /// Injects or reverts a fault.
@@ -148,6 +152,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Status(command) => return command.run(&args),
         Command::Console(command) => command.run(&args)?,
         Command::Env(command) => command.run(&args)?,
+        Command::Run(command) => return Ok(command.run(&args)),
         Command::Logs(command) => command.run(&args)?,
         Command::Chaos(command) => command.run(&args)?,
         Command::Node(command) => command.run(&args)?,

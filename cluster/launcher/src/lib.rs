@@ -14,6 +14,7 @@ mod containers;
 mod control_calls;
 mod data_folder;
 pub mod data_nodes;
+mod environment;
 mod fault_records;
 mod faults;
 mod hints;

@@ -173,11 +173,16 @@ pub fn credentials(name: &str) -> Option<Credentials> {
     ];
     files.into_iter().find_map(|(variable, file, header)| {
         let text = fs::read_to_string(path_of(variable, file).ok()?).ok()?;
-        Some(Credentials {
-            access_key_id: setting(&text, &header, "aws_access_key_id")?,
-            secret_access_key: setting(&text, &header, "aws_secret_access_key")?,
-            session_token: setting(&text, &header, "aws_session_token"),
-        })
+        credentials_in(&text, &header)
+    })
+}
+
+/// Returns the access key in a section of one of AWS's files.
+pub fn credentials_in(text: &str, header: &str) -> Option<Credentials> {
+    Some(Credentials {
+        access_key_id: setting(text, header, "aws_access_key_id")?,
+        secret_access_key: setting(text, header, "aws_secret_access_key")?,
+        session_token: setting(text, header, "aws_session_token"),
     })
 }
 
