@@ -156,3 +156,16 @@ need_python_clients() {
     touch "$venv/done"
   fi
 }
+
+# Creates the virtual environment $1 with the packages that the file $2 lists, unless it has them. Concurrent callers wait.
+need_python_tools() (
+  mkdir -p "$(dirname "$1")"
+  exec 8>"$1.lock"
+  flock 8
+  cmp -s "$2" "$1/requirements.txt" && return 0
+  python3 -c 'import ensurepip' 2>/dev/null || need_packages python3 python3-venv
+  say "installing the packages of $2 into $1"
+  python3 -m venv --clear "$1"
+  "$1/bin/pip" install -q --disable-pip-version-check -r "$2" >&2
+  cp "$2" "$1/requirements.txt"
+)

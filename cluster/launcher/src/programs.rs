@@ -7,13 +7,18 @@ use std::path::{Path, PathBuf};
 /// The program that runs on every host.
 pub(crate) const AGENT: &str = "host-agent";
 
-/// Returns the folder of the hosts' programs: that of this executable, or `../lib/breakwater` in the Debian package.
+/// Where packages put the hosts' programs, relative to the parent of this executable's folder: the Debian package and the
+/// tar archive, an installed wheel, and an unpacked wheel, to which uv may link.
+const PACKAGED_FOLDERS: [&str; 3] = ["lib/breakwater", "libexec/breakwater", "data/libexec/breakwater"];
+
+/// Returns the folder of the hosts' programs: that of this executable, or the one where its package has them.
 pub fn find_programs() -> Result<PathBuf> {
+    // Symbolic links, such as those of pipx, are already resolved.
     let own = std::env::current_exe()?;
     let own = own.parent().context("this program has no folder")?;
-    let packaged = own.with_file_name("lib").join("breakwater");
-    let is_there = |folder: &Path| folder.join(AGENT).is_file();
-    Ok(if !is_there(own) && is_there(&packaged) { packaged } else { own.to_owned() })
+    let packaged = PACKAGED_FOLDERS.iter().filter_map(|folder| Some(own.parent()?.join(folder)));
+    let mut folders = std::iter::once(own.to_owned()).chain(packaged);
+    Ok(folders.find(|folder| folder.join(AGENT).is_file()).unwrap_or_else(|| own.to_owned()))
 }
 
 /// Whether a program is in the user's `PATH`.
@@ -25,8 +30,8 @@ pub(crate) fn is_installed(program: &str) -> bool {
 pub(crate) fn must_be_there(folder: &Path) -> Result<()> {
     if !folder.join(AGENT).is_file() {
         bail!(
-            "{AGENT} is missing in {}: `cargo install --git URL breakwater`, the Debian package, or scripts/up in a checkout \
-             installs it",
+            "{AGENT} is missing in {}: the wheel, the Debian package, `cargo install --git URL breakwater`, or scripts/up \
+             in a checkout installs it",
             folder.display()
         );
     }
