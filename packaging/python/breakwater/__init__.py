@@ -1,6 +1,28 @@
 """A private AWS region that you can break on purpose. The guide is docs/guides/ci.md."""
 
+from breakwater.account import Account
 from breakwater.client import AccessKey, ApiError, BreakwaterError, Client, Event, Fault, Host
+from breakwater.faults import ActiveFault, Faults
+from breakwater.load import Call, HttpError, Load, Pause
+from breakwater.region import Region
 from breakwater.waiting import WaitTimeout, wait_for
 
-__all__ = ["AccessKey", "ApiError", "BreakwaterError", "Client", "Event", "Fault", "Host", "WaitTimeout", "wait_for"]
+__all__ = [
+    "AccessKey",
+    "Account",
+    "ActiveFault",
+    "ApiError",
+    "BreakwaterError",
+    "Call",
+    "Client",
+    "Event",
+    "Fault",
+    "Faults",
+    "Host",
+    "HttpError",
+    "Load",
+    "Pause",
+    "Region",
+    "WaitTimeout",
+    "wait_for",
+]

@@ -111,6 +111,9 @@ class Client:
     def __repr__(self) -> str:
         return f"Client({self.endpoint!r})"
 
+    def with_timeout(self, timeout: float) -> "Client":
+        return Client(self.endpoint, self.key, self.region, timeout=timeout, ca_file=self.ca_file)
+
     def call(self, operation: str, **members: Any) -> dict[str, Any]:
         """Calls an operation with the members of its request. Those that are None are left out."""
         __tracebackhide__ = True
@@ -149,11 +152,12 @@ class Client:
         SigV4Auth(Credentials(self.key.id, self.key.secret, self.key.session_token), "breakwater", self.region).add_auth(request)
         # Each attempt opens a connection, which the edge forwards to a node that is still alive.
         connection: http.client.HTTPConnection
+        timeout = min(ATTEMPT_TIMEOUT_S, self.timeout)
         if self._url.scheme == "https":
             context = ssl.create_default_context(cafile=self.ca_file)
-            connection = http.client.HTTPSConnection(self._url.netloc, timeout=ATTEMPT_TIMEOUT_S, context=context)
+            connection = http.client.HTTPSConnection(self._url.netloc, timeout=timeout, context=context)
         else:
-            connection = http.client.HTTPConnection(self._url.netloc, timeout=ATTEMPT_TIMEOUT_S)
+            connection = http.client.HTTPConnection(self._url.netloc, timeout=timeout)
         try:
             connection.request("POST", "/", body, dict(request.headers))
             response = connection.getresponse()
@@ -161,28 +165,31 @@ class Client:
         finally:
             connection.close()
 
-    def inject_fault(self, action: str, target: str, **members: Any) -> Fault:
+    def inject_fault(self, action: str, target: str, *, wait: bool = True, **members: Any) -> Fault:
         """Returns the fault once it is in effect. `members` are InjectFault's, such as `DurationSeconds=60`."""
         __tracebackhide__ = True
         members.setdefault("ClientToken", str(uuid.uuid4()))
         fault = Fault.parse(self.call("InjectFault", Action=action, Target=target, **members)["Fault"])
-        if fault.state == "starting":
-            fault = self.wait_for_fault(fault.id, ("active", "ending", "ended", "failed"))
-        if fault.state == "failed":
-            raise BreakwaterError(f"The fault `{action} {target}` failed: {fault.reason}")
-        return fault
+        return self.wait_for_fault(fault, ("active", "ending", "ended")) if wait else fault
 
     def get_fault(self, fault_id: str) -> Fault:
         return Fault.parse(self.call("GetFault", Id=fault_id)["Fault"])
 
-    def wait_for_fault(self, fault_id: str, states: Sequence[str] = ("ended", "failed"), timeout: float | None = None) -> Fault:
-        return wait_for(
-            lambda: self.get_fault(fault_id),
-            lambda fault: fault.state in states,
-            what=f"the fault to be {states[0]}",
-            timeout=timeout or self.timeout,
-            ignore=(),
-        )
+    def wait_for_fault(self, fault: Fault, states: Sequence[str] = ("ended",)) -> Fault:
+        """Returns the fault once it has one of the states. Raises if it fails instead."""
+        __tracebackhide__ = True
+        fault_id, name = fault.id, f"the fault `{fault.action} {fault.target}`"
+        if fault.state not in (*states, "failed"):
+            fault = wait_for(
+                lambda: self.get_fault(fault_id),
+                lambda current: current.state in (*states, "failed"),
+                what=f"{name} to be {states[0]}",
+                timeout=self.timeout,
+                ignore=(),
+            )
+        if fault.state == "failed":
+            raise BreakwaterError(f"The region couldn't apply {name}: {fault.reason}")
+        return fault
 
     def end_fault(self, fault_id: str) -> Fault | None:
         """Returns the fault once it has ended, or None if the region doesn't know it."""
@@ -190,16 +197,23 @@ class Client:
         if "Fault" not in response:
             return None
         fault = Fault.parse(response["Fault"])
-        return fault if fault.is_over else self.wait_for_fault(fault_id)
+        return fault if fault.is_over else self.wait_for_fault(fault)
 
     def list_faults(self, account: str | None = None) -> list[Fault]:
         return [Fault.parse(fault) for fault in self.call("ListFaults", Account=account)["Faults"]]
 
     def clear_faults(self, account: str | None = None) -> None:
         self.call("ClearFaults", Account=account)
+        wait_for(
+            lambda: [fault for fault in self.list_faults(account) if fault.state == "ending"],
+            lambda ending: not ending,
+            what="the faults to end",
+            timeout=self.timeout,
+            ignore=(),
+        )
 
-    def restore_hosts(self, target: str, action: str | None = None) -> None:
-        self.call("RestoreHosts", Target=target, Action=action)
+    def restore_hosts(self, target: str, action: str | None = None, account: str | None = None) -> None:
+        self.call("RestoreHosts", Target=target, Action=action, Account=account)
 
     def describe_hosts(self) -> list[Host]:
         hosts = self.call("DescribeHosts")["Hosts"]
@@ -207,7 +221,7 @@ class Client:
 
     def get_timeline(self, start: float | None = None, end: float | None = None, account: str | None = None) -> list[Event]:
         events = self.call("GetTimeline", StartTime=start, EndTime=end, Account=account)["Events"]
-        return [Event(event["Time"], event["Kind"], event["Text"], event.get("Hosts", []), event.get("Source")) for event in events]
+        return [Event(one["Time"], one["Kind"], one["Text"], one.get("Hosts", []), one.get("Source")) for one in events]
 
     def create_account(self, account: str | None = None) -> tuple[str, AccessKey]:
         """Returns the account's id and its administrator's key."""
