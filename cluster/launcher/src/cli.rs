@@ -4,6 +4,7 @@ mod account;
 mod api_faults;
 mod chaos;
 mod console;
+mod doctor;
 mod down;
 mod env;
 mod generate;
@@ -65,6 +66,8 @@ enum Command {
     Down(down::Down),
     /// Shows hosts, zones, roles and leaders. Exits with 1 if the region is unhealthy.
     Status(status::ShowStatus),
+    /// Shows which parts of a region work on this machine, what the others lack, and how to get it.
+    Doctor(doctor::Doctor),
     /// Prints a link that signs in to the web console once.
     Console(console::Console),
     /// Prints the environment variables with which the SDKs, the CDK and Terraform use the region.
@@ -78,7 +81,7 @@ enum Command {
     /// Adds, drains, removes and lists DynamoDB's data nodes.
     #[command(subcommand)]
     Node(node::Node),
-    /// Creates, lists and deletes the region's AWS accounts, and resets their root users.
+    /// Creates, lists, resets and deletes the region's AWS accounts, and resets their root users.
     #[command(subcommand)]
     Account(account::Account),
     /// Lets this region and another replicate each other's databases and copy their snapshots, or lists the peers.
@@ -150,6 +153,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Upgrade(command) => command.run(&args)?,
         Command::Down(command) => command.run(&args)?,
         Command::Status(command) => return command.run(&args),
+        Command::Doctor(command) => return command.run(&args),
         Command::Console(command) => command.run(&args)?,
         Command::Env(command) => command.run(&args)?,
         Command::Run(command) => return Ok(command.run(&args)),

@@ -6,6 +6,7 @@
 //!
 //! Start reading at [`Region`]; [`chaos`] has the words for what is to break.
 
+mod account_reset;
 mod admin_key;
 mod browser_ports;
 pub mod chaos;
@@ -14,12 +15,14 @@ mod containers;
 mod control_calls;
 mod data_folder;
 pub mod data_nodes;
+mod doctor;
 mod environment;
 mod fault_records;
 mod faults;
 mod hints;
 mod host_commands;
 mod hosts;
+mod init_hooks;
 mod instances;
 mod last_error;
 mod load;

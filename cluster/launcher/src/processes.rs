@@ -32,7 +32,7 @@ const BUILD: &str = "build";
 const SANDBOX_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The launcher's variables, which nodes would read as settings of theirs.
-const OWN_VARIABLES: [&str; 4] = ["BREAKWATER_NAME", ROOT, "BREAKWATER_NODE_SETTINGS", SCRIPTS];
+pub(crate) const OWN_VARIABLES: [&str; 4] = ["BREAKWATER_NAME", ROOT, "BREAKWATER_NODE_SETTINGS", SCRIPTS];
 
 pub struct Processes {
     pub root: PathBuf,

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-struct Package {
-    engine: Engine,
-    program: &'static str,
+pub struct Package {
+    pub engine: Engine,
+    pub program: &'static str,
     /// The user that Debian's package creates.
     user: &'static str,
     /// The programs and their version, once they are detected.
@@ -38,16 +38,17 @@ impl Package {
         Package { engine, program, user, found: OnceLock::new(), is_warned: OnceLock::new() }
     }
 
+    /// Returns the user that the servers run as, and the program's version.
+    pub fn probe(&self, bin: &Path) -> Result<(Option<User>, String), CacheError> {
+        Ok((User::to_run_as(self.user)?, version_of(&bin.join(self.program)).ok_or(CacheError::UnknownVersion)?))
+    }
+
     /// A package's program exists before its user and its libraries do, so a failure isn't final.
     fn detect(&self, bin: &Path) {
-        let path = bin.join(self.program);
-        if self.found.get().is_some() || !path.exists() {
+        if self.found.get().is_some() || !bin.join(self.program).exists() {
             return;
         }
-        let found = User::to_run_as(self.user)
-            .map_err(CacheError::from)
-            .and_then(|user| Ok((user, version_of(&path).ok_or(CacheError::UnknownVersion)?)));
-        match found {
+        match self.probe(bin) {
             Ok((user, version)) => {
                 tracing::info!(program = self.program, version, "found a cache engine");
                 self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).killed_with_parent(), version));
@@ -60,14 +61,14 @@ impl Package {
     }
 }
 
+pub fn packages() -> [Package; 2] {
+    [Package::new(Engine::Redis, "redis-server", "redis"), Package::new(Engine::Memcached, "memcached", "memcache")]
+}
+
 impl Installed {
     /// Detects the engines in `bin` now, and polls for the missing ones in the background.
     pub fn start(bin: PathBuf) -> Arc<Self> {
-        let packages = [
-            Package::new(Engine::Redis, "redis-server", "redis"),
-            Package::new(Engine::Memcached, "memcached", "memcache"),
-        ];
-        let installed = Arc::new(Installed { bin, packages });
+        let installed = Arc::new(Installed { bin, packages: packages() });
         installed.detect();
         tokio::spawn(installed.clone().poll());
         installed

@@ -21,6 +21,7 @@ mod metrics;
 mod node;
 mod proxy;
 mod redis;
+mod requirements;
 mod sealed_dump;
 mod server;
 mod settings;
@@ -35,6 +36,9 @@ use std::process::ExitCode;
 /// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
+    if breakwater_requirements::is_requested() {
+        return requirements::run_step();
+    }
     let settings = match read_settings("cache-node", Settings::read) {
         Ok(settings) => settings,
         Err(code) => return code,

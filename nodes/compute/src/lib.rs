@@ -16,6 +16,7 @@ mod metadata;
 mod network;
 mod node;
 mod packages;
+mod requirements;
 mod sandbox;
 mod sessions;
 mod settings;
@@ -43,6 +44,7 @@ pub fn main() -> ExitCode {
         Some((volumes::STEP, rest)) => volumes::run_step(rest),
         Some((images::STEP, rest)) => images::run_step(rest),
         Some((balancers::STEP, rest)) => balancers::run_step(rest),
+        Some((breakwater_requirements::STEP, _)) => return requirements::run_step(),
         _ => return run_node(),
     };
     step.map_or_else(

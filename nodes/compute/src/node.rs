@@ -3,7 +3,7 @@
 use crate::host::{CALL_TIMEOUT, Control, Host};
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{agent, balancers, images, instances, network, sessions, snapshots, volumes};
+use crate::{agent, balancers, images, instances, network, requirements, sessions, snapshots, volumes};
 use anyhow::{Context, Result, bail};
 use breakwater_balancer_contract::targets::HEALTH_GROUP;
 use breakwater_bootstrap::JoiningNode;
@@ -134,8 +134,7 @@ async fn wait_for_requirements(
     };
     let mut announced = None;
     loop {
-        let checks = [network::check, volumes::check, images::check, instances::check];
-        let Err(error) = checks.iter().try_for_each(|check| check(settings, &sandbox)) else { return sandbox };
+        let Err(error) = requirements::check(settings, &sandbox) else { return sandbox };
         let problem = format!("{error:#}");
         if announced.replace(problem.clone()).as_ref() != Some(&problem) {
             announce(problem).await;

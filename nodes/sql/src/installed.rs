@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-const USER: &str = "postgres";
+pub const USER: &str = "postgres";
 /// These programs come in two packages, and a version counts only when both are installed.
 const REQUIRED: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);

@@ -29,6 +29,7 @@ mod pieces;
 mod rdsutils;
 mod received_wal;
 mod region;
+mod requirements;
 mod restore;
 mod server;
 mod server_log;
@@ -51,6 +52,9 @@ use std::process::ExitCode;
 pub fn main() -> ExitCode {
     if std::env::args_os().next().is_some_and(|name| name == mount::process::NAME) {
         return mount::process::main();
+    }
+    if breakwater_requirements::is_requested() {
+        return requirements::run_step();
     }
     let settings = match read_settings("sql-node", Settings::read) {
         Ok(settings) => settings,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/rdsutils.so"));
 /// The only major version whose binary interface the module implements.
-const VERSION: &str = "15";
+pub const VERSION: &str = "15";
 const FOLDER: &str = "rds";
 /// The module's path, relative to the server's folder.
 pub const MODULE: &str = "rds/rdsutils.so";

@@ -93,14 +93,14 @@ fn vacate(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
+/// Those of the node's own cgroup and its parent that are writable.
+fn candidates(own: &OwnCgroup) -> Vec<&Path> {
+    own.directory.ancestors().take(2).filter(|path| path.starts_with(&own.mount_point) && is_writable(path)).collect()
+}
+
 /// Prefers a cgroup that allows limits. The node's own has processes, so that is usually its parent.
 fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
-    let candidates: Vec<&Path> = own
-        .directory
-        .ancestors()
-        .take(2)
-        .filter(|path| path.starts_with(&own.mount_point) && is_writable(path))
-        .collect();
+    let candidates = candidates(own);
     let has_memory =
         fs::read_to_string(own.directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
     // The machine's top cgroup has no type, and may have both processes and controllers.
@@ -122,16 +122,24 @@ pub fn cpu_parent() -> Option<PathBuf> {
     }
 }
 
-/// None if no cgroup of v2 is writable.
-pub fn discover(run_dir: &Path, is_privileged: bool) -> Option<Hierarchies> {
-    let own = own_cgroup(None, is_privileged).or_else(|| {
+fn own_unified(run_dir: &Path, is_privileged: bool) -> Option<OwnCgroup> {
+    own_cgroup(None, is_privileged).or_else(|| {
         // The machine or the container has mounted only cgroup v1.
         let mount_point = run_dir.join("kernel/cgroup2");
         fs::create_dir_all(&mount_point).ok()?;
         mount("cgroup2", &mount_point, "cgroup2", MountFlags::empty(), None).ok()?;
         own_cgroup(None, is_privileged)
-    });
-    let unified = own.as_ref().and_then(choose_unified)?;
+    })
+}
+
+/// Whether a cgroup of v2 is writable. Unlike [`discover`], it moves no process and enables no controller.
+pub fn is_available(run_dir: &Path, is_privileged: bool) -> bool {
+    own_unified(run_dir, is_privileged).is_some_and(|own| !candidates(&own).is_empty())
+}
+
+/// None if no cgroup of v2 is writable.
+pub fn discover(run_dir: &Path, is_privileged: bool) -> Option<Hierarchies> {
+    let unified = choose_unified(&own_unified(run_dir, is_privileged)?)?;
     let own_legacy = CONTROLLERS.into_iter().filter_map(|controller| own_cgroup(Some(controller), is_privileged));
     let mut legacy: Vec<PathBuf> = own_legacy.map(|own| own.directory).filter(|path| is_writable(path)).collect();
     legacy.sort();

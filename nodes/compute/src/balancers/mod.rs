@@ -17,7 +17,7 @@ mod process;
 mod runtime;
 mod targets;
 
-pub use process::{STEP, run_step};
+pub use process::{STEP, program, run_step};
 pub use runtime::fuzz_haproxy;
 
 use crate::host::Host;

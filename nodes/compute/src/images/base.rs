@@ -3,9 +3,10 @@
 use super::builder::{BASE_SCRIPT, Build, DISK_SCRIPT, PLATFORM_SCRIPT};
 use super::{Platform, sources};
 use crate::sandbox::find_program;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_compute_contract::images::BASE_IMAGE_GIB;
+use breakwater_requirements::Problem;
 use rustix::fs::{AtFlags, CWD, linkat};
 use std::fs::{self, File, TryLockError};
 use std::os::fd::AsRawFd;
@@ -15,6 +16,11 @@ use std::time::Duration;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 const LOCK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Whether the keyring predates Debian 12, as that of Ubuntu 22.04 does.
+pub fn is_keyring_outdated() -> bool {
+    fs::read(KEYRING).is_ok_and(|keys| !String::from_utf8_lossy(&keys).contains("(12/bookworm)"))
+}
 
 pub struct BaseImage {
     directory: PathBuf,
@@ -47,17 +53,16 @@ impl BaseImage {
         self.directory.join(format!("{}.ext4", self.name))
     }
 
-    /// Fails unless the image exists or the machine can build it.
-    pub fn check(&self) -> Result<()> {
-        if !self.path().exists() {
-            find_program("mmdebstrap", "mmdebstrap")?;
-            find_program("mke2fs", "e2fsprogs")?;
-            ensure!(
-                Path::new(KEYRING).exists(),
-                "Debian's keys are missing: install the package debian-archive-keyring"
-            );
+    /// Returns a result for each thing that the machine needs to build the image, unless that exists.
+    pub fn check(&self) -> Vec<Result<()>> {
+        if self.path().exists() {
+            return Vec::new();
         }
-        Ok(())
+        let keyring = match Path::new(KEYRING).exists() {
+            true => Ok(()),
+            false => Err(Problem::missing("Debian's keys are missing", "debian-archive-keyring").into()),
+        };
+        vec![find_program("mmdebstrap", "mmdebstrap").map(drop), find_program("mke2fs", "e2fsprogs").map(drop), keyring]
     }
 
     /// Blocks until the image exists. The process that holds the lock builds it, and writes its progress into the lock
@@ -67,7 +72,7 @@ impl BaseImage {
         if path.exists() {
             return Ok(path);
         }
-        self.check()?;
+        self.check().into_iter().collect::<Result<()>>()?;
         let original = self.platform.as_ref().map(|(_, base)| base.build(first_id, on_progress)).transpose()?;
         let lock = fs::create_dir_all(&self.directory)
             .and_then(|()| File::options().write(true).create(true).truncate(false).open(&lock_path))

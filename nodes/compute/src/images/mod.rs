@@ -97,9 +97,20 @@ pub struct State {
     progress: Mutex<BTreeMap<Option<Platform>, String>>,
 }
 
-/// Fails with what the machine lacks.
-pub fn check(settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
+/// Returns a result for each thing that the machine needs.
+pub fn check(settings: &crate::settings::Settings) -> Vec<Result<()>> {
     BaseImage::new(&settings.images.cache_dir, None).check()
+}
+
+/// Describes what the first launch has to do, if anything.
+pub fn note(settings: &crate::settings::Settings) -> Option<String> {
+    let note = "the first launch, or `breakwater image build`, downloads Debian 12 and builds the base image";
+    (!BaseImage::new(&settings.images.cache_dir, None).path().exists()).then(|| match base::is_keyring_outdated() {
+        true => {
+            format!("{note}; if that fails, install Debian's current debian-archive-keyring, because this one is older")
+        }
+        false => note.to_owned(),
+    })
 }
 
 /// Starts long blocking work on a thread that, unlike those of `spawn_blocking`, doesn't delay the node's exit.

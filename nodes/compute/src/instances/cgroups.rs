@@ -14,6 +14,8 @@ use std::{fs, io};
 
 /// Lists the host's top cgroups. They outlive the sandbox, so the launcher removes them after it kills a host.
 const LIST_FILE: &str = "cgroups";
+const NO_CGROUP: &str = "systemd in an instance needs a cgroup (v2) that this user may write to: start the region with \
+                         `systemd-run --user --scope -p Delegate=yes breakwater up`, or as root";
 const GUEST: &str = "guest";
 const CPU_PERIOD_US: u64 = 100_000;
 /// The files of v2 and v1 that show that a limit is available.
@@ -53,10 +55,12 @@ impl Limits {
 }
 
 pub fn discover(run_dir: &Path, is_privileged: bool) -> Result<Hierarchies> {
-    cgroups::discover(run_dir, is_privileged).context(
-        "systemd in an instance needs a cgroup (v2) that this user may write to: start the region with \
-         `systemd-run --user --scope -p Delegate=yes breakwater up`, or as root",
-    )
+    cgroups::discover(run_dir, is_privileged).context(NO_CGROUP)
+}
+
+/// Unlike [`discover`], it moves no process to another cgroup.
+pub fn check(run_dir: &Path, is_privileged: bool) -> Result<()> {
+    cgroups::is_available(run_dir, is_privileged).then_some(()).context(NO_CGROUP)
 }
 
 fn create_all(cgroups: &Hierarchies) -> Result<()> {

@@ -17,7 +17,8 @@ mod processes;
 mod reconciler;
 mod volume_failures;
 
-pub use monitor::run_step;
+pub use cgroups::check as check_cgroup;
+pub use monitor::{probe as check_namespaces, run_step};
 
 use crate::host::Host;
 use crate::sandbox::Sandbox;

@@ -30,7 +30,7 @@ pub use plan::RunningBalancer;
 pub use tunnel::fuzz_packets;
 
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::{Sandbox, find_program};
+use crate::sandbox::find_program;
 use anyhow::{Context, Result, anyhow};
 use breakwater_node::Source;
 use breakwater_transport::Kind;
@@ -81,11 +81,10 @@ pub struct State {
     results: watch::Sender<BTreeMap<String, Result<(), String>>>,
 }
 
-/// Fails with what the machine lacks. It must be quick and leave nothing behind.
-pub fn check(_settings: &crate::settings::Settings, _sandbox: &Sandbox) -> Result<()> {
-    find_program("ip", "iproute2")?;
-    find_program("nft", "nftables")?;
-    tunnel::open_device().map(drop)
+/// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
+pub fn check() -> Vec<Result<()>> {
+    let programs = [find_program("ip", "iproute2"), find_program("nft", "nftables")].map(|found| found.map(drop));
+    programs.into_iter().chain([tunnel::open_device().map(drop)]).collect()
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.

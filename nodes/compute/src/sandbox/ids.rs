@@ -11,26 +11,56 @@ pub const COUNT: u32 = 65_536;
 /// A range that neither `useradd` nor systemd's containers use.
 pub const FIRST_FOR_ROOT: u32 = 29_000 * COUNT;
 
+/// Where `useradd` begins to assign subordinate ids.
+const FIRST_SUBORDINATE: u32 = 100_000;
+/// For users and for groups: the file in `/proc`, the list of subordinate ids, and the program that may assign them.
+const MAPS: [(&str, &str, &str); 2] =
+    [("uid_map", "/etc/subuid", "newuidmap"), ("gid_map", "/etc/subgid", "newgidmap")];
+
+/// Returns a result for each thing that [`map_sandbox`] needs for an ordinary user.
+pub fn check() -> Vec<Result<()>> {
+    let check = |(_, ranges, program)| [own_range(ranges).map(drop), find_program(program, "uidmap").map(drop)];
+    MAPS.into_iter().flat_map(check).collect()
+}
+
 /// Maps the caller to root in a process's new user namespace, and the ids of instances to 1 and up.
 pub fn map_sandbox(pid: u32) -> Result<()> {
     let user = geteuid().as_raw();
-    for (map, own, ranges, program) in
-        [("uid_map", user, "/etc/subuid", "newuidmap"), ("gid_map", getegid().as_raw(), "/etc/subgid", "newgidmap")]
-    {
+    for ((map, ranges, program), own) in MAPS.into_iter().zip([user, getegid().as_raw()]) {
         if user == 0 {
             let written = fs::write(format!("/proc/{pid}/{map}"), format!("0 {own} 1\n1 {FIRST_FOR_ROOT} {COUNT}\n"));
             written.context("root may not assign user ids to a namespace")?;
             continue;
         }
-        let first = first_subordinate(&fs::read_to_string(ranges).unwrap_or_default(), user, user_name().as_deref());
-        let first = first.with_context(|| {
-            format!("{ranges} has no range of {COUNT} ids for this user: add one with usermod --add-subuids and --add-subgids")
-        })?;
-        let numbers = [pid, 0, own, 1, 1, first, COUNT].map(|number| number.to_string());
+        let numbers = [pid, 0, own, 1, 1, own_range(ranges)?, COUNT].map(|number| number.to_string());
         let output = Command::new(find_program(program, "uidmap")?).args(numbers).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     }
     Ok(())
+}
+
+/// Returns the first of this user's subordinate ids in the file `ranges`.
+fn own_range(ranges: &str) -> Result<u32> {
+    let listed = fs::read_to_string(ranges).unwrap_or_default();
+    let name = user_name();
+    first_subordinate(&listed, geteuid().as_raw(), name.as_deref()).with_context(|| {
+        let first = first_unassigned(&MAPS.map(|(_, file, _)| fs::read_to_string(file).unwrap_or_default()).join("\n"));
+        let range = format!("{first}-{}", first.saturating_add(COUNT - 1));
+        format!(
+            "{ranges} has no range of {COUNT} ids for this user: `sudo usermod --add-subuids {range} --add-subgids {range} {}` \
+             adds one",
+            name.as_deref().unwrap_or("USER")
+        )
+    })
+}
+
+/// Returns the id after all listed ranges.
+fn first_unassigned(ranges: &str) -> u32 {
+    let end = |line: &str| {
+        let [_, first, count] = line.trim().split(':').collect::<Vec<_>>()[..] else { return None };
+        first.parse::<u32>().ok()?.checked_add(count.parse().ok()?)
+    };
+    ranges.lines().filter_map(end).fold(FIRST_SUBORDINATE, u32::max)
 }
 
 fn user_name() -> Option<String> {
@@ -57,5 +87,6 @@ mod tests {
         assert_eq!(first_subordinate(ranges, 1_000, Some("user")), Some(300_000));
         assert_eq!(first_subordinate(ranges, 1_001, Some("user")), Some(400_000));
         assert_eq!(first_subordinate(ranges, 1_001, None), None);
+        assert_eq!([ranges, ""].map(first_unassigned), [470_000, FIRST_SUBORDINATE]);
     }
 }

@@ -15,7 +15,8 @@ pub use holder::{STEP, run_step};
 pub use namespaces::{NetNamespace, unshare};
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use breakwater_requirements::Problem;
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
 use std::io;
@@ -78,6 +79,10 @@ impl Sandbox {
         namespaces::run_in(self.pid_namespace.as_fd(), LinkNameSpaceType::ProcessID, || command.spawn())?
     }
 
+    pub fn kill(self) -> Result<()> {
+        pidfd_send_signal(&self.holder, Signal::KILL).context("failed to kill the sandbox")
+    }
+
     /// Returns when the holder has exited.
     pub async fn exited(&self) -> Result<()> {
         watch_readable(self.holder.try_clone()?)?.readable().await?.retain_ready();
@@ -97,7 +102,7 @@ pub fn find_program(name: &str, package: &str) -> Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path).chain(["/usr/sbin", "/usr/bin", "/sbin", "/bin"].map(PathBuf::from));
     let found = directories.map(|directory| directory.join(name)).find(|candidate| candidate.is_file());
-    found.with_context(|| format!("the program {name} is missing: install the package {package}"))
+    Ok(found.ok_or_else(|| Problem::missing(format!("the program {name} is missing"), package))?)
 }
 
 /// Returns a descriptor that becomes readable when the process exits, and that no later process can be confused with.

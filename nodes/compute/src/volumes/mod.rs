@@ -28,7 +28,7 @@ pub use image_file::copy as copy_image;
 pub use step::{STEP, run_step};
 
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::{Sandbox, find_program};
+use crate::sandbox::find_program;
 use anyhow::{Context, Result};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume};
@@ -87,15 +87,15 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
     tokio::task::spawn_blocking(work).await?
 }
 
-/// Fails with what the machine lacks. It must be quick and leave nothing behind.
-pub fn check(_settings: &crate::settings::Settings, sandbox: &Sandbox) -> Result<()> {
-    find_program("e2fsck", "e2fsprogs")?;
-    if sandbox.is_privileged() {
-        return loop_device::check();
+/// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
+pub fn check(is_privileged: bool) -> Vec<Result<()>> {
+    let e2fsck = find_program("e2fsck", "e2fsprogs").map(drop);
+    if is_privileged {
+        return vec![e2fsck, loop_device::check()];
     }
-    find_program("fuse2fs", "fuse2fs")?;
     let fuse = File::options().read(true).write(true).open("/dev/fuse");
-    fuse.map(drop).context("without root's privileges, volumes need access to /dev/fuse")
+    let fuse = fuse.map(drop).context("without root's privileges, volumes need access to /dev/fuse");
+    vec![e2fsck, find_program("fuse2fs", "fuse2fs").map(drop), fuse]
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.

@@ -1,0 +1,53 @@
+//! Reports to `breakwater doctor` whether this machine can run databases.
+
+use crate::installed::{Installed, USER};
+use crate::settings::Settings;
+use crate::{mount, rdsutils};
+use breakwater_node::Source;
+use breakwater_requirements::{Feature, Problem, Report, is_older};
+use breakwater_supervisor::User;
+use std::path::Path;
+use std::process::ExitCode;
+
+/// The servers' configuration has `recovery_init_sync_method` and `track_wal_io_timing`.
+const VERSION_MIN: &str = "14";
+
+pub fn run_step() -> ExitCode {
+    let settings = Settings::read(&mut Source::from_process());
+    breakwater_requirements::print(&[postgresql(&settings.postgresql), encrypted_databases()])
+}
+
+fn postgresql(root: &Path) -> Report {
+    let mut report = Report::new(Feature::Postgresql);
+    let installed = Installed::new(root.to_owned()).scan();
+    for (version, programs) in &installed {
+        let limitation = match version.split('.').next() {
+            _ if is_older(version, VERSION_MIN) => ", which is too old".to_owned(),
+            Some(rdsutils::VERSION) => String::new(),
+            _ => format!(", whose master user has fewer rights than with version {}", rdsutils::VERSION),
+        };
+        report.notes.push(format!("PostgreSQL {version} in {}{limitation}", programs.bin().display()));
+    }
+    if installed.is_empty() {
+        let text = match User::to_run_as(USER) {
+            Err(error) if root.exists() => error.to_string(),
+            _ => format!("PostgreSQL is missing in {}", root.display()),
+        };
+        report.problems.push(Problem::missing(text, "postgresql"));
+    } else if installed.keys().all(|version| is_older(version, VERSION_MIN)) {
+        report.problems.push(Problem::new(format!(
+            "PostgreSQL {VERSION_MIN} or later is needed: `up --set postgresql=FOLDER` selects a folder with VERSION/bin"
+        )));
+    }
+    report
+}
+
+fn encrypted_databases() -> Report {
+    let mut report = Report::new(Feature::EncryptedDatabases);
+    let result = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime.block_on(mount::check_support()),
+        Err(error) => Err(error.into()),
+    };
+    report.problems.extend(result.err().map(|error| Problem::new(error.to_string())));
+    report
+}
