@@ -2,9 +2,10 @@
 
 use crate::faults::{CHAOS, hosts::record};
 use crate::hosts::METRICS_PORT;
+use crate::tables::{self, Target};
 use crate::{Host, Region, Status, pages};
 use anyhow::{Context, Result, bail};
-use breakwater_types::NodeKind;
+use breakwater_types::{AccountId, NodeKind};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -110,13 +111,19 @@ fn no_leader(region: &Region, what: &str) -> String {
 
 /// The host that has a role (`primary`, `standby`, `node`) in an `instance` of RDS, a `cache` of ElastiCache or a `cluster` of DAX, as the
 /// control node with the newest news says.
-fn engine_host(region: &Region, role: &str, (kind, named): (&str, &str)) -> Option<String> {
+fn engine_host(
+    region: &Region,
+    role: &str,
+    (kind, named): (&str, &str),
+    account: Option<&AccountId>,
+) -> Option<String> {
     let controls = region.hosts.iter().filter(|host| host.kind == NodeKind::Control);
     let databases = controls.filter_map(|host| {
         let (_, page) = pages::get(region.driver.page(host, METRICS_PORT)?, "/status", PAGE_MAX).ok()?;
         serde_json::from_str::<Value>(&page).ok()?["databases"].as_array().cloned()
     });
-    let its = databases.flatten().filter(|database| database[kind] == named);
+    let is_owned = |database: &Value| account.is_none_or(|account| database["account"] == account.as_str());
+    let its = databases.flatten().filter(|database| database[kind] == named && is_owned(database));
     let newest = its.max_by_key(|database| (database["generation"].as_u64(), database["standby"].is_string()))?;
     newest[role].as_str().map(str::to_owned)
 }
@@ -125,6 +132,11 @@ fn engine_host(region: &Region, role: &str, (kind, named): (&str, &str)) -> Opti
 /// (`meta-leader`, `dynamodb-leader:TABLE`, `dynamodb-leader:TABLE/PARTITION`, `sql-primary:INSTANCE`, `sql-standby:INSTANCE`,
 /// `cache-primary:ID`, `cache-standby:ID`, `dax:CLUSTER`), or `all`.
 pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
+    targets_in(region, target, None)
+}
+
+/// Like [`targets`]. With an account, a role is that of this account's resource.
+pub fn targets_in<'a>(region: &'a Region, target: &str, account: Option<&AccountId>) -> Result<Vec<&'a Host>> {
     let named = |names: &[String]| -> Vec<&'a Host> {
         region.hosts.iter().filter(|h| names.iter().any(|n| n == h.name.as_str())).collect()
     };
@@ -136,6 +148,10 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
             Some((table, partition)) => format!("table {table} partition {partition}"),
             None => format!("table {role}"),
         };
+        if let Some(account) = account {
+            let leader = tables::leader(region, &Target { account: Some(account.clone()), ..Target::parse(role)? })?;
+            return Ok(named(&[leader.with_context(|| no_leader(region, &what))?]));
+        }
         let leaders = Status::gather(region).leaders(&what);
         let (host, _) = leaders.first().with_context(|| no_leader(region, &what))?;
         return Ok(named(std::slice::from_ref(host)));
@@ -145,7 +161,7 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
             .strip_prefix(prefix)
             .and_then(|rest| if prefix == "dax:" { Some(("node", rest)) } else { rest.split_once(':') });
         if let Some((role, name)) = rest {
-            let host = engine_host(region, role, (kind, name));
+            let host = engine_host(region, role, (kind, name), account);
             return Ok(named(&[host.with_context(|| format!("no {role} of a {kind} {name} now"))?]));
         }
     }
@@ -236,8 +252,12 @@ pub fn act(region: &Region, action: Action, hosts: &[&Host]) -> Result<()> {
 
 /// Lets eventually consistent reads of a table lag, on all data nodes that run, until it is undone by zero or a node starts
 /// again. Returns on how many replicas.
-pub fn stale(region: &Region, table: &str, ms: u64) -> Result<u64> {
-    let body = json!({"table": table, "ms": ms}).to_string();
+pub fn stale(region: &Region, table: &str, account: Option<&AccountId>, ms: u64) -> Result<u64> {
+    // Nodes of earlier releases refuse the member `account`.
+    let body = match account {
+        Some(account) => json!({"table": table, "account": account, "ms": ms}).to_string(),
+        None => json!({"table": table, "ms": ms}).to_string(),
+    };
     let mut replicas = 0;
     let is_up = |host: &&Host| host.kind == NodeKind::Dynamo && !region.driver.is_down(host);
     for host in region.hosts.iter().filter(is_up) {
@@ -258,14 +278,50 @@ fn tell(born: Instant, action: Action, target: &str, hosts: &[&Host], error: Opt
     .to_string()
 }
 
-fn zone_of_leader(region: &Region, table: &str) -> Option<String> {
-    let hosts = targets(region, &format!("dynamodb-leader:{table}")).ok()?;
+fn zone_of_leader(region: &Region, table: &str, account: Option<&AccountId>) -> Option<String> {
+    let hosts = targets_in(region, &format!("dynamodb-leader:{table}"), account).ok()?;
     hosts.first()?.zone.as_ref().map(ToString::to_string)
 }
 
 /// Short, for people who type it again.
 pub fn any_seed() -> u64 {
     rand::rng().random_range(1..1_000_000)
+}
+
+pub(crate) struct RandomFault {
+    pub action: Action,
+    pub target: String,
+    /// The share of its time slot for which it lasts.
+    pub share: f64,
+}
+
+/// Draws the next fault of a random sequence. With a table, each hits a leader, alone or with its zone.
+pub(crate) fn draw(region: &Region, rng: &mut StdRng, table: Option<&str>, account: Option<&AccountId>) -> RandomFault {
+    let action = [Action::Kill, Action::Pause, Action::Cut][rng.random_range(0..3)];
+    let target = match table {
+        Some(table) => match rng.random_range(0..4) {
+            0 => "meta-leader".to_owned(),
+            1 => zone_of_leader(region, table, account).unwrap_or_else(|| "az-a".to_owned()),
+            _ => format!("dynamodb-leader:{table}"),
+        },
+        None => {
+            let others: Vec<String> = ["meta-leader", "az-a", "az-b", "az-c"]
+                .map(str::to_owned)
+                .into_iter()
+                .chain(region.hosts.iter().filter(|h| h.kind != NodeKind::Edge).map(|h| h.name.to_string()))
+                .collect();
+            others.choose(rng).cloned().unwrap_or_default()
+        }
+    };
+    RandomFault { action, target, share: rng.random_range(0.3..0.6) }
+}
+
+/// Waits up to 20 seconds until the hosts are ready, so that the next fault doesn't meet a broken quorum.
+pub(crate) fn let_settle(region: &Region, hosts: &[&Host]) {
+    let settled = Instant::now() + Duration::from_secs(20);
+    while hosts.iter().any(|h| region.why_not_ready(h).is_some()) && Instant::now() < settled {
+        std::thread::sleep(Duration::from_millis(50));
+    }
 }
 
 /// Faults by seed, evenly over the time, each undone before the next: at most one zone is hit at a time, so that a
@@ -276,6 +332,7 @@ pub fn random(
     duration: Duration,
     faults: usize,
     table: Option<&str>,
+    account: Option<&AccountId>,
     mut line: impl FnMut(String),
 ) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
@@ -284,24 +341,8 @@ pub fn random(
     for n in 0..faults {
         let begins = slot * n as u32 + slot / 10;
         std::thread::sleep(begins.saturating_sub(born.elapsed()));
-        let action = [Action::Kill, Action::Pause, Action::Cut][rng.random_range(0..3)];
-        let target = match table {
-            // Each fault hits a leader, alone or with its whole zone.
-            Some(table) => match rng.random_range(0..4) {
-                0 => "meta-leader".to_owned(),
-                1 => zone_of_leader(region, table).unwrap_or_else(|| "az-a".to_owned()),
-                _ => format!("dynamodb-leader:{table}"),
-            },
-            None => {
-                let others: Vec<String> = ["meta-leader", "az-a", "az-b", "az-c"]
-                    .map(str::to_owned)
-                    .into_iter()
-                    .chain(region.hosts.iter().filter(|h| h.kind != NodeKind::Edge).map(|h| h.name.to_string()))
-                    .collect();
-                others.choose(&mut rng).cloned().unwrap_or_default()
-            }
-        };
-        let hosts = match targets(region, &target).map(|hosts| split_down(region, action, &hosts).0) {
+        let RandomFault { action, target, share } = draw(region, &mut rng, table, account);
+        let hosts = match targets_in(region, &target, account).map(|hosts| split_down(region, action, &hosts).0) {
             Ok(hosts) if hosts.is_empty() => {
                 line(tell(born, action, &target, &[], Some("it is down already".to_owned())));
                 continue;
@@ -315,8 +356,7 @@ pub fn random(
         record(region, action, &target, &hosts, CHAOS);
         let done = act(region, action, &hosts);
         line(tell(born, action, &target, &hosts, done.as_ref().err().map(ToString::to_string)));
-        let lasts = slot.mul_f64(rng.random_range(0.3..0.6));
-        std::thread::sleep(lasts);
+        std::thread::sleep(slot.mul_f64(share));
         if let Some(undo) = action.undo() {
             record(region, undo, &target, &hosts, CHAOS);
             let undone = act(region, undo, &hosts);
@@ -324,11 +364,7 @@ pub fn random(
             undone?;
         }
         done?;
-        // The next fault mustn't meet a quorum that this one has broken.
-        let settled = Instant::now() + Duration::from_secs(20);
-        while hosts.iter().any(|h| region.why_not_ready(h).is_some()) && Instant::now() < settled {
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let_settle(region, &hosts);
     }
     std::thread::sleep(duration.saturating_sub(born.elapsed()));
     Ok(())

@@ -8,8 +8,6 @@ use breakwater_types::NodeKind;
 use serde_json::json;
 use std::time::Duration;
 
-/// The start of a chaos target that names an instance.
-pub const TARGET_PREFIX: &str = "instance:";
 /// Instances that haven't powered off by then are killed with their sandbox.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(60);
 

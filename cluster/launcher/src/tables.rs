@@ -123,6 +123,14 @@ pub fn describe(region: &Region, target: &Target) -> Result<Vec<Partitions>> {
     parse_description(&describe_json(region, target)?)
 }
 
+/// Returns the leader of the target's partition, or of the table's first one.
+pub fn leader(region: &Region, target: &Target) -> Result<Option<String>> {
+    let table = describe(region, target)?.into_iter().find(|table| table.index.is_none());
+    let mut partitions = table.into_iter().flat_map(|table| table.partitions);
+    let ordinal = target.partition.unwrap_or(0);
+    Ok(partitions.find(|partition| partition.ordinal == ordinal).and_then(|partition| partition.leader))
+}
+
 /// Starts a split of the target's partition, or of each of its partitions. Returns their groups.
 pub fn start_split(region: &Region, target: &Target) -> Result<Vec<u64>> {
     let response = region.call_control("/dynamodb/split", &json!(target))?;

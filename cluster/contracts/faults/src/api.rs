@@ -13,8 +13,8 @@ pub const LIST_PATH: &str = "/faults/api/list";
 pub const DELAY_MS_MAX: u64 = 300_000;
 /// The faults of all sources together.
 pub const FAULTS_MAX: usize = 100;
-/// Faults never apply to this service, so that an experiment can always be stopped.
-pub const EXEMPT_SERVICE: &str = "fis";
+/// Faults never apply to the services that end them.
+pub const EXEMPT_SERVICES: [&str; 2] = ["fis", "breakwater"];
 
 #[must_use]
 pub fn key(id: &str) -> Vec<u8> {
@@ -58,7 +58,7 @@ pub struct ApiFault {
     pub started_unix_ms: i64,
     /// Front doors ignore the record from then on.
     pub ends_unix_ms: Option<i64>,
-    /// For people: `chaos`, or the id of an experiment.
+    /// For people: `chaos`, a principal's ARN, or the id of an experiment.
     pub source: String,
 }
 
@@ -71,7 +71,7 @@ impl ApiFault {
     /// The checks that need no more than the call's name.
     #[must_use]
     pub fn matches_operation(&self, account: &AccountId, service: &str, operation: &str) -> bool {
-        service != EXEMPT_SERVICE
+        !EXEMPT_SERVICES.contains(&service)
             && self.account.as_ref().is_none_or(|own| own == account)
             && any_or_empty(&self.services, |pattern| matches(pattern, service))
             && any_or_empty(&self.operations, |pattern| matches(pattern, operation))
@@ -213,5 +213,6 @@ mod tests {
         assert!(fault.matches_operation(&own, "s3", "GetObject"));
         assert!(!fault.matches_operation(&other, "s3", "GetObject"));
         assert!(!fault.matches_operation(&own, "fis", "StopExperiment"));
+        assert!(!fault.matches_operation(&own, "breakwater", "EndFault"));
     }
 }

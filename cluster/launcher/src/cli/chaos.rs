@@ -5,12 +5,12 @@ use super::api_faults::ApiOptions;
 use super::output::say;
 use crate::chaos::{self, Action};
 use crate::faults::ledger::{Ledger, ResourceFault};
-use crate::faults::{self, CHAOS};
+use crate::faults::{self, CHAOS, resources};
 use crate::tables::{self, Outcome, Target, ThrottleMode};
 use crate::{Host, Region, fault_records, instances};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_faults_contract::api::Effect;
-use breakwater_faults_contract::hosts::HostFaultKind;
+use breakwater_faults_contract::hosts::{FaultKind, INSTANCE_PREFIX};
 use breakwater_types::AccountId;
 use clap::Args;
 use clap::builder::PossibleValue;
@@ -66,7 +66,7 @@ struct TableOptions {
     /// For split and move: target the partitions of this global index.
     #[arg(long, value_name = "NAME")]
     index: Option<String>,
-    /// For split, move and throttle: the table's account, if several accounts have a table of that name.
+    /// The account of the table, database or cache, if several accounts have one of that name.
     /// For errors and delay: only calls by this account.
     #[arg(long)]
     account: Option<AccountId>,
@@ -91,9 +91,8 @@ struct ThrottleOptions {
 impl TableOptions {
     /// Fails if an option was given that `action` doesn't take.
     fn check(&self, action: &str) -> Result<()> {
-        let options: [(&str, bool, &[&str]); 5] = [
+        let options: [(&str, bool, &[&str]); 4] = [
             ("--index", self.index.is_some(), &[SPLIT, MOVE]),
-            ("--account", self.account.is_some(), &[SPLIT, MOVE, THROTTLE, ERRORS, DELAY]),
             ("--no-wait", self.no_wait, &[SPLIT, MOVE]),
             ("--no-burst", self.throttling.no_burst, &[THROTTLE]),
             ("--off", self.throttling.off, &[THROTTLE, FILL_DISK]),
@@ -157,7 +156,7 @@ impl TableOptions {
         };
         tables::throttle(region, target, mode)?;
         let fault = ResourceFault::Throttle { table: target.table.clone(), account: target.account.clone() };
-        record(region, fault, mode != ThrottleMode::Off);
+        resources::record(region, fault, mode != ThrottleMode::Off, CHAOS);
         say(&format!("the throughput of {} {result}", target.table));
         Ok(())
     }
@@ -189,6 +188,11 @@ impl Chaos {
         }
         let options = &self.table_options;
         options.check(&self.action)?;
+        let account = options.account.as_ref();
+        let names_resource = [SPLIT, MOVE, THROTTLE, STALE, ERRORS, DELAY].contains(&self.action.as_str())
+            || target.is_some_and(|target| target.contains(':') && !target.starts_with(INSTANCE_PREFIX))
+            || (self.action == RANDOM && self.table.is_some());
+        ensure!(account.is_none() || names_resource, "{} doesn't take --account with this target", self.action);
         self.check_api_options()?;
         let inject = |effect| self.api_options.inject(&region, target, effect, options.account.clone(), self.seconds);
         let ms = |example: &str| {
@@ -198,18 +202,18 @@ impl Chaos {
         match self.action.as_str() {
             ERRORS => inject(self.api_options.error_effect()),
             DELAY => inject(Effect::Delay { ms: ms("s3 500")? }),
-            SLOW => slow(&region, target.unwrap_or_default(), ms("az-b 100")?),
-            FILL_DISK => fill_disk(&region, target, !options.throttling.off),
+            SLOW => slow(&region, target.unwrap_or_default(), account, ms("az-b 100")?),
+            FILL_DISK => fill_disk(&region, target, account, !options.throttling.off),
             CLEAR => clear(&region, target),
             SPLIT => options.split(&region, &options.target(&region, SPLIT, target)?),
             MOVE => options.move_replica(&region, &options.target(&region, MOVE, target)?),
             THROTTLE => options.throttle(&region, &options.target(&region, THROTTLE, target)?),
-            STALE => stale(&region, target, self.ms),
+            STALE => stale(&region, target, account, self.ms),
             RANDOM => {
                 let duration = Duration::from_secs(self.seconds.unwrap_or(RANDOM_SECONDS));
-                random(&region, self.seed, duration, self.faults, self.table.as_deref())
+                random(&region, self.seed, duration, self.faults, self.table.as_deref(), account)
             }
-            action => act(&region, action, target),
+            action => act(&region, action, target, account),
         }
     }
 
@@ -227,23 +231,12 @@ impl Chaos {
     }
 }
 
-/// Records a fault of a table or an instance, or its end.
-fn record(region: &Region, fault: ResourceFault, is_set: bool) {
-    Ledger::record(region, |ledger| {
-        let text = fault.to_string();
-        let (action, target) = text.split_once(' ').unwrap_or_default();
-        let action = if is_set { action.to_owned() } else { format!("end {action}") };
-        ledger.add_event(&action, target.split(' ').next().unwrap_or_default(), &[], CHAOS, !is_set);
-        ledger.set_resource_fault(fault, is_set);
-    });
-}
-
-fn slow(region: &Region, target: &str, ms: u64) -> Result<()> {
+fn slow(region: &Region, target: &str, account: Option<&AccountId>, ms: u64) -> Result<()> {
     ensure!(
         ms == 0 || target != "all",
         "slow delays the links between its target and the other hosts: name a zone or a host"
     );
-    let hosts = faults::hosts::applicable(HostFaultKind::Slow { ms }, target, chaos::targets(region, target)?)?;
+    let hosts = faults::hosts::applicable(FaultKind::Slow { ms }, target, chaos::targets_in(region, target, account)?)?;
     // A role may have moved to another host.
     let slowed = Ledger::load(region).slow.into_iter().find(|slow| slow.target == target && ms == 0);
     let is_slowed = |host: &&Host| slowed.iter().any(|slow| slow.hosts.contains(&host.name.to_string()));
@@ -256,11 +249,11 @@ fn slow(region: &Region, target: &str, ms: u64) -> Result<()> {
     Ok(())
 }
 
-fn fill_disk(region: &Region, target: Option<&str>, is_full: bool) -> Result<()> {
+fn fill_disk(region: &Region, target: Option<&str>, account: Option<&AccountId>, is_full: bool) -> Result<()> {
     let example = || region.hints.command("chaos fill-disk dynamo-node-b1");
     let target = target.with_context(|| format!("fill-disk needs a target, as in {}", example()))?;
     ensure!(is_full || !chaos::is_role(target), "the role may have moved: name the host, or end all faults with clear");
-    let hosts = faults::hosts::applicable(HostFaultKind::FillDisk, target, chaos::targets(region, target)?)?;
+    let hosts = faults::hosts::applicable(FaultKind::FillDisk, target, chaos::targets_in(region, target, account)?)?;
     faults::hosts::set_disk_full(region, target, &hosts, is_full, CHAOS)?;
     for host in hosts {
         say(&format!("the disk of {} {}", host.name, if is_full { "is full" } else { "has space again" }));
@@ -273,27 +266,35 @@ fn clear(region: &Region, id: Option<&str>) -> Result<()> {
         faults::api::remove(region, Some(id))?.iter().for_each(|fault| say(&format!("ended {fault}")));
         return Ok(());
     }
-    faults::clear(region, &mut |line| say(line))?;
+    faults::clear(region, CHAOS, &mut |line| say(line))?;
     say("no faults are left");
     Ok(())
 }
 
-fn random(region: &Region, seed: Option<u64>, duration: Duration, faults: usize, table: Option<&str>) -> Result<()> {
+fn random(
+    region: &Region,
+    seed: Option<u64>,
+    duration: Duration,
+    faults: usize,
+    table: Option<&str>,
+    account: Option<&AccountId>,
+) -> Result<()> {
     let seed = seed.unwrap_or_else(|| {
         let seed = chaos::any_seed();
         // Standard output is reserved for the JSON lines.
         eprintln!("--seed {seed} repeats these faults");
         seed
     });
-    chaos::random(region, seed, duration, faults, table, |line: String| say(&line))
+    chaos::random(region, seed, duration, faults, table, account, |line: String| say(&line))
 }
 
-fn stale(region: &Region, table: Option<&str>, ms: Option<u64>) -> Result<()> {
+fn stale(region: &Region, table: Option<&str>, account: Option<&AccountId>, ms: Option<u64>) -> Result<()> {
     let (Some(table), Some(ms)) = (table, ms) else {
         bail!("stale needs a table and a lag in milliseconds, as in {}", region.hints.command("chaos stale Music 500"));
     };
-    let replicas = chaos::stale(region, table, ms)?;
-    record(region, ResourceFault::Stale { table: table.to_owned(), ms }, ms > 0);
+    let replicas = chaos::stale(region, table, account, ms)?;
+    let fault = ResourceFault::Stale { table: table.to_owned(), ms, account: account.cloned() };
+    resources::record(region, fault, ms > 0, CHAOS);
     say(&match ms {
         0 => format!("eventually consistent reads of {table} no longer lag"),
         ms => format!("eventually consistent reads of {table} lag by {ms} ms on {replicas} replicas"),
@@ -301,21 +302,21 @@ fn stale(region: &Region, table: Option<&str>, ms: Option<u64>) -> Result<()> {
     Ok(())
 }
 
-fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
+fn act(region: &Region, word: &str, target: Option<&str>, account: Option<&AccountId>) -> Result<()> {
     let action = Action::parse(word).with_context(|| format!("{word:?} is not an action"))?;
     let example = || region.hints.command(&format!("chaos {word} az-b"));
     let target = target.with_context(|| format!("{word} needs a target, as in {}", example()))?;
-    if let Some(id) = target.strip_prefix(instances::TARGET_PREFIX) {
+    if let Some(id) = target.strip_prefix(INSTANCE_PREFIX) {
         let host = instances::act(region, action, id)?;
         let fault = match action {
             Action::Kill | Action::Start => ResourceFault::KilledInstance { id: id.to_owned() },
             _ => ResourceFault::PausedInstance { id: id.to_owned() },
         };
-        record(region, fault, action.undo().is_some());
+        resources::record(region, fault, action.undo().is_some(), CHAOS);
         say(&format!("{word} {id} on {}", host.name));
         return Ok(());
     }
-    let (hosts, down) = chaos::split_down(region, action, &resolve(region, action, target)?);
+    let (hosts, down) = chaos::split_down(region, action, &resolve(region, action, target, account)?);
     if hosts.is_empty() && matches!(action, Action::Pause | Action::Cut | Action::Isolate) {
         bail!("{target} is down: {} starts it", region.hints.command(&format!("chaos start {target}")));
     }
@@ -353,8 +354,8 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
 
 /// A role moves to another host when its host fails, so a fault is reverted on the hosts that had the role when it was
 /// injected.
-fn resolve<'a>(region: &'a Region, action: Action, target: &str) -> Result<Vec<&'a Host>> {
+fn resolve<'a>(region: &'a Region, action: Action, target: &str, account: Option<&AccountId>) -> Result<Vec<&'a Host>> {
     let mut faulty = fault_records::hosts(region, action, target);
     faulty.retain(|host| chaos::nothing_to_undo(region, action, host).is_none());
-    if faulty.is_empty() { chaos::targets(region, target) } else { Ok(faulty) }
+    if faulty.is_empty() { chaos::targets_in(region, target, account) } else { Ok(faulty) }
 }

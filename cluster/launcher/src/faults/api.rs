@@ -1,9 +1,11 @@
 //! Adds, lists and removes faults of the API.
 
+use super::ledger::Ledger;
 use super::now_unix_ms;
 use crate::{Host, Region, Status, pages};
 use anyhow::{Result, ensure};
 use breakwater_faults_contract::api::{ApiFault, LIST_PATH};
+use breakwater_faults_contract::hosts::FaultKind;
 use breakwater_types::NodeKind;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -23,9 +25,16 @@ fn applied_by(region: &Region, host: &Host) -> Option<Vec<ApiFault>> {
 }
 
 /// Waits for each front door that responds, so that the user's next call sees the change.
-fn wait_for_front_doors(region: &Region, is_done: impl Fn(&[ApiFault]) -> bool + Sync) -> Result<()> {
+pub fn wait_for_front_doors(region: &Region, present: &[String], absent: &[String]) -> Result<()> {
+    let is_done = |faults: &[ApiFault]| {
+        let has = |id: &String| faults.iter().any(|fault| fault.id == *id);
+        present.iter().all(has) && !absent.iter().any(has)
+    };
+    let ledger = Ledger::load(region);
+    let unreachable = [ledger.hosts_with(FaultKind::Pause), ledger.hosts_with(FaultKind::Cut)].concat();
+    let hosts: Vec<&Host> = front_doors(region).filter(|host| !unreachable.contains(&host.name.to_string())).collect();
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    region.each(&front_doors(region).collect::<Vec<_>>(), |host| {
+    region.each(&hosts, |host| {
         while applied_by(region, host).is_some_and(|faults| !is_done(&faults)) && Instant::now() < deadline {
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -35,7 +44,7 @@ fn wait_for_front_doors(region: &Region, is_done: impl Fn(&[ApiFault]) -> bool +
 
 pub fn add(region: &Region, fault: &ApiFault) -> Result<()> {
     region.call_control("/faults/api/add", &json!(fault))?;
-    wait_for_front_doors(region, |faults| faults.iter().any(|other| other.id == fault.id))
+    wait_for_front_doors(region, std::slice::from_ref(&fault.id), &[])
 }
 
 /// Removes one fault, or all. Returns those that were active.
@@ -44,7 +53,7 @@ pub fn remove(region: &Region, id: Option<&str>) -> Result<Vec<ApiFault>> {
     if let Some(id) = id {
         ensure!(!removed.is_empty(), "no fault has the id {id:?}: {} lists them", region.hints.command("status"));
     }
-    wait_for_front_doors(region, |faults| faults.iter().all(|fault| removed.iter().all(|other| other.id != fault.id)))?;
+    wait_for_front_doors(region, &[], &Vec::from_iter(removed.iter().map(|fault| fault.id.clone())))?;
     Ok(removed)
 }
 

@@ -2,11 +2,11 @@
 //!
 //! It runs outside all hosts, as the user who started the region. Only that user can open the admin sockets that it polls.
 
-use super::ledger::{self, Ledger, has_ended};
-use super::{controller_process, orders};
+use super::ledger::{self, Ledger};
+use super::{controller_process, orders, reconcile};
 use crate::{Host, Region, pages};
 use anyhow::Result;
-use breakwater_faults_contract::hosts::{POLL_PATH, Poll, PollResponse, Report};
+use breakwater_faults_contract::hosts::{FaultState, Order, POLL_PATH, Poll, PollResponse, Report};
 use breakwater_types::NodeKind;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Mutex, PoisonError};
@@ -55,13 +55,19 @@ impl ControlNode<'_> {
         Ok(())
     }
 
-    fn poll_once(&self) -> Result<()> {
+    fn poll_once(&self) -> Result<Vec<(u64, Order)>> {
         let wait_ms = POLL_WAIT.as_millis() as u64;
         let response = self.call(&Poll { report: None, results: Vec::new(), wait_ms })?;
-        let accept = |order| orders::accept(&self.region.reopen()?, order);
-        let results =
-            response.orders.into_iter().map(|(number, order)| (number, accept(order).map_err(|e| format!("{e:#}"))));
-        self.send(results.collect(), response.has_report)
+        if response.orders.is_empty() {
+            self.send(Vec::new(), response.has_report)?;
+        }
+        Ok(response.orders)
+    }
+
+    fn carry_out(&self, number: u64, order: Order) {
+        let result = self.region.reopen().and_then(|region| orders::carry_out(&region, order));
+        // A node that doesn't get the result fails its call after a timeout.
+        let _ = self.send(vec![(number, result.map_err(|e| format!("{e:#}")))], true);
     }
 
     fn is_abandoned(&self) -> bool {
@@ -71,15 +77,18 @@ impl ControlNode<'_> {
 
 /// Calls `act` with the ledger at each check, and with whether it has changed.
 fn watch_ledger(region: &Region, mut act: impl FnMut(&Ledger, bool)) -> ! {
-    let (mut version, mut current) = (None, Ledger::default());
+    let mut version = None;
+    let mut current = Ledger::default();
+    let mut changes = 0;
     loop {
-        let found = ledger::path(region).metadata().ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec()));
+        let file = ledger::path(region).metadata().ok();
+        let found = file.map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), changes));
         let has_changed = std::mem::replace(&mut version, found) != found;
         if has_changed {
             current = Ledger::load(region);
         }
         act(&current, has_changed);
-        thread::sleep(CHECK_INTERVAL);
+        changes = ledger::wait_for_change(changes, CHECK_INTERVAL);
     }
 }
 
@@ -93,26 +102,33 @@ pub fn run(region: &Region) -> ! {
         for node in &nodes {
             scope.spawn(move || {
                 loop {
-                    if node.poll_once().is_err() {
+                    let Ok(orders) = node.poll_once() else {
                         thread::sleep(RETRY_DELAY);
+                        continue;
+                    };
+                    // Some orders wait for hosts. A node has a bounded number of orders in progress.
+                    for (number, order) in orders {
+                        scope.spawn(move || node.carry_out(number, order));
                     }
                 }
             });
         }
         scope.spawn(|| {
             watch_ledger(region, |ledger, _| {
-                if !orders::has_work(ledger) {
+                if !reconcile::has_work(ledger) {
                     return;
                 }
-                thread::sleep(RESPONSE_DELAY);
-                if let Err(error) = region.reopen().and_then(|region| orders::reconcile(&region)) {
+                if ledger.orders.iter().any(|fault| fault.state == FaultState::Starting && !fault.hosts.is_empty()) {
+                    thread::sleep(RESPONSE_DELAY);
+                }
+                if let Err(error) = region.reopen().and_then(|region| reconcile::reconcile(&region, ledger)) {
                     eprintln!("failed to carry out an order: {error:#}");
                     thread::sleep(4 * RETRY_DELAY);
                 }
             })
         });
         watch_ledger(region, |ledger, has_changed| {
-            let has_timed_faults = ledger.orders.iter().any(|fault| !has_ended(fault) && fault.ends_unix_ms.is_some());
+            let has_timed_faults = ledger.orders.iter().any(|fault| !fault.has_ended() && fault.ends_unix_ms.is_some());
             let is_abandoned = !has_timed_faults && nodes.iter().all(ControlNode::is_abandoned);
             if is_abandoned || !controller_process::is_current_process(region) {
                 std::process::exit(0);

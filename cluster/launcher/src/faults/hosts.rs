@@ -4,7 +4,7 @@ use super::ledger::{Ledger, SlowLinks};
 use crate::chaos::{self, Action};
 use crate::{Host, Region, pages};
 use anyhow::{Context, Result, ensure};
-use breakwater_faults_contract::hosts::{HostFaultKind, SLOW_MS_MAX};
+use breakwater_faults_contract::hosts::{FaultKind, SLOW_MS_MAX};
 use breakwater_types::NodeKind;
 use breakwater_types::node_faults::{NODE_FAULTS_FILE, NodeFaults, RELOAD_PATH};
 use std::fs::{self, File};
@@ -18,6 +18,10 @@ pub fn names(hosts: &[&Host]) -> Vec<String> {
     hosts.iter().map(|host| host.name.to_string()).collect()
 }
 
+pub fn named<'a>(region: &'a Region, names: &[String]) -> Vec<&'a Host> {
+    region.hosts.iter().filter(|host| names.contains(&host.name.to_string())).collect()
+}
+
 /// Records an action of [`chaos::act`] just before it is done, so that its event precedes its effects.
 pub fn record(region: &Region, action: Action, target: &str, hosts: &[&Host], source: &str) {
     if hosts.is_empty() {
@@ -26,17 +30,17 @@ pub fn record(region: &Region, action: Action, target: &str, hosts: &[&Host], so
     let names = names(hosts);
     let is_undo = matches!(action, Action::Start | Action::Resume | Action::Heal);
     let change = match action.undo().unwrap_or(action) {
-        Action::Start | Action::Restart => Some(HostFaultKind::Kill),
-        Action::Resume => Some(HostFaultKind::Pause),
-        Action::Heal => Some(HostFaultKind::Cut),
+        Action::Start | Action::Restart => Some(FaultKind::Kill),
+        Action::Resume => Some(FaultKind::Pause),
+        Action::Heal => Some(FaultKind::Cut),
         _ => None,
     };
     Ledger::record(region, |ledger| {
-        if change == Some(HostFaultKind::Kill) {
-            ledger.set_host_fault(&names, HostFaultKind::Pause, false);
+        if change == Some(FaultKind::Kill) {
+            ledger.set_host_fault(&names, FaultKind::Pause, false);
             // A container stays disconnected, but a new process isn't.
             if !region.driver.bears_down(Action::Cut) {
-                ledger.set_host_fault(&names, HostFaultKind::Cut, false);
+                ledger.set_host_fault(&names, FaultKind::Cut, false);
             }
         }
         if let Some(kind) = change {
@@ -48,7 +52,7 @@ pub fn record(region: &Region, action: Action, target: &str, hosts: &[&Host], so
 
 /// Records that `up` is about to start the hosts that were killed.
 pub fn record_start_of_all(region: &Region) {
-    let killed = Ledger::load(region).hosts_with(HostFaultKind::Kill);
+    let killed = Ledger::load(region).hosts_with(FaultKind::Kill);
     let hosts: Vec<&Host> = region.hosts.iter().filter(|host| killed.contains(&host.name.to_string())).collect();
     record(region, Action::Start, "all", &hosts, "up");
 }
@@ -73,13 +77,16 @@ pub fn act(region: &Region, action: Action, target: &str, hosts: &[&Host], sourc
 }
 
 /// The hosts to which a fault of this kind applies.
-pub fn applicable<'a>(kind: HostFaultKind, target: &str, mut hosts: Vec<&'a Host>) -> Result<Vec<&'a Host>> {
-    if let HostFaultKind::Slow { ms } = kind {
+pub fn applicable<'a>(kind: FaultKind, target: &str, mut hosts: Vec<&'a Host>) -> Result<Vec<&'a Host>> {
+    if let FaultKind::Slow { ms } = kind {
         ensure!(ms <= SLOW_MS_MAX, "a link can be delayed by at most {SLOW_MS_MAX} ms");
     }
     hosts.retain(|host| host.kind != NodeKind::Edge);
     ensure!(!hosts.is_empty(), "this fault doesn't apply to the edge");
-    if kind == HostFaultKind::FillDisk {
+    if kind == FaultKind::Replace {
+        ensure!(hosts.iter().all(|host| host.kind == NodeKind::Dynamo), "replace applies only to dynamo-nodes");
+    }
+    if kind == FaultKind::FillDisk {
         hosts.retain(|host| matches!(host.kind, NodeKind::Control | NodeKind::Dynamo | NodeKind::Sql));
         ensure!(
             !hosts.is_empty(),
@@ -104,7 +111,7 @@ pub fn set_slow(region: &Region, target: &str, hosts: &[&Host], ms: u64, source:
         ledger.slow.retain(|slow| !slow.hosts.is_empty());
         ledger.slow.extend((ms > 0).then(|| SlowLinks { target: target.to_owned(), hosts: names.clone(), ms }));
         if had_delay || ms > 0 {
-            let action = if ms > 0 { HostFaultKind::Slow { ms }.to_string() } else { "end slow".to_owned() };
+            let action = if ms > 0 { FaultKind::Slow { ms }.to_string() } else { "end slow".to_owned() };
             ledger.add_event(&action, target, &names, source, ms == 0);
         }
     })?;
@@ -114,42 +121,44 @@ pub fn set_slow(region: &Region, target: &str, hosts: &[&Host], ms: u64, source:
 pub fn set_disk_full(region: &Region, target: &str, hosts: &[&Host], is_full: bool, source: &str) -> Result<()> {
     let names = names(hosts);
     Ledger::update(region, |ledger| {
-        ledger.set_host_fault(&names, HostFaultKind::FillDisk, is_full);
+        ledger.set_host_fault(&names, FaultKind::FillDisk, is_full);
         ledger.add_event(if is_full { "fill-disk" } else { "end fill-disk" }, target, &names, source, !is_full);
     })?;
     write_node_faults(region)
 }
 
-pub fn inject(region: &Region, kind: HostFaultKind, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
+pub fn inject(region: &Region, kind: FaultKind, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
     match kind {
-        HostFaultKind::Kill => act(region, Action::Kill, target, hosts, source).map(drop),
-        HostFaultKind::Pause => act(region, Action::Pause, target, hosts, source).map(drop),
-        HostFaultKind::Cut => act(region, Action::Cut, target, hosts, source).map(drop),
-        HostFaultKind::Slow { ms } => set_slow(region, target, hosts, ms, source),
-        HostFaultKind::FillDisk => set_disk_full(region, target, hosts, true, source),
+        FaultKind::Slow { ms } => set_slow(region, target, hosts, ms, source),
+        FaultKind::FillDisk => set_disk_full(region, target, hosts, true, source),
+        _ => {
+            let action = Action::parse(kind.word()).with_context(|| format!("{kind} doesn't apply to hosts"))?;
+            act(region, action, target, hosts, source).map(drop)
+        }
     }
 }
 
-pub fn undo(region: &Region, kind: HostFaultKind, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
-    match kind {
-        HostFaultKind::Kill => act(region, Action::Start, target, hosts, source).map(drop),
-        HostFaultKind::Pause => act(region, Action::Resume, target, hosts, source).map(drop),
-        HostFaultKind::Cut => heal(region, target, hosts, source),
-        HostFaultKind::Slow { .. } => set_slow(region, target, hosts, 0, source),
-        HostFaultKind::FillDisk => set_disk_full(region, target, hosts, false, source),
+pub fn undo(region: &Region, kind: FaultKind, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
+    match kind.host_state() {
+        Some(FaultKind::Kill) => act(region, Action::Start, target, hosts, source).map(drop),
+        Some(FaultKind::Pause) => act(region, Action::Resume, target, hosts, source).map(drop),
+        Some(FaultKind::Cut) => heal(region, target, hosts, source),
+        Some(FaultKind::Slow { .. }) => set_slow(region, target, hosts, 0, source),
+        Some(FaultKind::FillDisk) => set_disk_full(region, target, hosts, false, source),
+        _ => Ok(()),
     }
 }
 
 /// Fails while a host that is cut off is also paused. A retry touches only those hosts.
 fn heal(region: &Region, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
-    let cut = Ledger::load(region).hosts_with(HostFaultKind::Cut);
+    let cut = Ledger::load(region).hosts_with(FaultKind::Cut);
     let hosts: Vec<&Host> = hosts.iter().copied().filter(|host| cut.contains(&host.name.to_string())).collect();
     let is_paused = |host: &&Host| chaos::nothing_to_undo(region, Action::Resume, host).is_none();
     let paused: Vec<&Host> = hosts.iter().copied().filter(is_paused).collect();
     act(region, Action::Heal, target, &hosts, source)?;
     ensure!(paused.is_empty(), "{} can't be healed until it is resumed", names(&paused).join(", "));
     // This includes nodes that have restarted, and so were no longer cut off.
-    Ledger::update(region, |ledger| ledger.set_host_fault(&names(&hosts), HostFaultKind::Cut, false))
+    Ledger::update(region, |ledger| ledger.set_host_fault(&names(&hosts), FaultKind::Cut, false))
 }
 
 /// Undoes every fault of the hosts, and returns a line for each change.
@@ -164,7 +173,7 @@ pub fn restore(region: &Region, target: &str, hosts: &[&Host], source: &str) -> 
         set_slow(region, &slow.target, &among(&slow.hosts), 0, source)?;
         lines.push(format!("ended slow {}", slow.target));
     }
-    let full = among(&ledger.hosts_with(HostFaultKind::FillDisk));
+    let full = among(&ledger.hosts_with(FaultKind::FillDisk));
     if !full.is_empty() {
         set_disk_full(region, target, &full, false, source)?;
         lines.extend(full.iter().map(|host| format!("ended fill-disk {}", host.name)));
@@ -174,7 +183,7 @@ pub fn restore(region: &Region, target: &str, hosts: &[&Host], source: &str) -> 
     // A node that is restarting can't be reached, and its new process isn't cut off.
     let is_cut = |host: &&Host| {
         region.driver.bears_down(Action::Heal)
-            || ledger.hosts_with(HostFaultKind::Cut).contains(&host.name.to_string())
+            || ledger.hosts_with(FaultKind::Cut).contains(&host.name.to_string())
             || crate::Status::gather_from(region, &[*host]).hosts.iter().any(|status| status.state() == "cut")
     };
     let cut: Vec<&Host> = hosts.iter().copied().filter(is_cut).collect();
@@ -187,7 +196,7 @@ pub fn restore(region: &Region, target: &str, hosts: &[&Host], source: &str) -> 
 
 fn node_faults(region: &Region, ledger: &Ledger, host: &Host) -> NodeFaults {
     let (name, mut faults) = (host.name.to_string(), NodeFaults::default());
-    faults.is_disk_full = ledger.hosts_with(HostFaultKind::FillDisk).contains(&name);
+    faults.is_disk_full = ledger.hosts_with(FaultKind::FillDisk).contains(&name);
     // The edge is in no zone, and clients' connections pass through it.
     for peer in region.hosts.iter().filter(|peer| peer.kind != NodeKind::Edge && host.kind != NodeKind::Edge) {
         let crosses = |slow: &&SlowLinks| slow.hosts.contains(&name) != slow.hosts.contains(&peer.name.to_string());

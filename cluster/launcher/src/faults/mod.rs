@@ -8,12 +8,13 @@ pub mod controller_process;
 pub mod hosts;
 pub mod ledger;
 mod orders;
+mod random;
+mod reconcile;
+pub mod resources;
 
-use crate::chaos::{self, Action};
-use crate::tables::{self, Target, ThrottleMode};
-use crate::{Host, Region, Status, instances};
+use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
-use breakwater_faults_contract::hosts::HostFaultKind;
+use breakwater_faults_contract::hosts::FaultKind;
 use ledger::{Ledger, ResourceFault};
 use std::time::{Duration, SystemTime};
 
@@ -32,9 +33,9 @@ pub fn list(region: &Region, status: &Status) -> Vec<String> {
     // A host may have recovered in a way that the ledger doesn't record, such as `docker start`.
     let is_affected = |name: &str| status.hosts.iter().any(|host| host.name == name && !host.is_well());
     let mut lines = Vec::new();
-    for kind in [HostFaultKind::Kill, HostFaultKind::Pause, HostFaultKind::Cut, HostFaultKind::FillDisk] {
+    for kind in [FaultKind::Kill, FaultKind::Pause, FaultKind::Cut, FaultKind::FillDisk] {
         let mut names = ledger.hosts_with(kind);
-        names.retain(|name| kind == HostFaultKind::FillDisk || is_affected(name));
+        names.retain(|name| kind == FaultKind::FillDisk || is_affected(name));
         if !names.is_empty() {
             lines.push(format!("{kind} {}", names.join(", ")));
         }
@@ -46,22 +47,23 @@ pub fn list(region: &Region, status: &Status) -> Vec<String> {
 }
 
 /// Ends every fault. Hosts come first, because the other faults can only be ended through them.
-pub fn clear(region: &Region, report: &mut dyn FnMut(&str)) -> Result<()> {
+pub fn clear(region: &Region, source: &str, report: &mut dyn FnMut(&str)) -> Result<()> {
+    // A random sequence would inject its next fault into a restored region.
+    Ledger::record(region, |ledger| ledger.end_orders(|fault| matches!(fault.kind, FaultKind::Random { .. })));
     let before = region.restart_counts();
-    let was_killed =
-        |host: &Host, ledger: &Ledger| ledger.hosts_with(HostFaultKind::Kill).contains(&host.name.to_string());
+    let was_killed = |host: &Host, ledger: &Ledger| ledger.hosts_with(FaultKind::Kill).contains(&host.name.to_string());
     let ledger = Ledger::load(region);
     // Hosts that are down for another reason stay down: the user may have stopped the region.
     let is_restored = |host: &&Host| !region.driver.is_down(host) || was_killed(host, &ledger);
     let restored: Vec<&Host> = region.hosts.iter().filter(is_restored).collect();
-    let lines = hosts::restore(region, "all", &restored, CHAOS)?;
+    let lines = hosts::restore(region, "all", &restored, source)?;
     lines.iter().for_each(|line| report(line));
     if !lines.is_empty() && restored.len() == region.hosts.len() {
         region.wait_started(READY_TIMEOUT, &before, &mut |_| {})?;
     }
     let mut errors = Vec::new();
     for fault in &ledger.resources {
-        match end_resource_fault(region, fault) {
+        match resources::end(region, fault, source) {
             Ok(()) => report(&format!("ended {fault}")),
             Err(error) => errors.push(format!("{fault}: {error:#}")),
         }
@@ -76,23 +78,6 @@ pub fn clear(region: &Region, report: &mut dyn FnMut(&str)) -> Result<()> {
     Ok(())
 }
 
-fn end_resource_fault(region: &Region, fault: &ResourceFault) -> Result<()> {
-    let result = match fault {
-        ResourceFault::Stale { table, .. } => chaos::stale(region, table, 0).map(drop),
-        ResourceFault::Throttle { table, account } => {
-            tables::throttle(region, &Target { account: account.clone(), ..Target::table(table) }, ThrottleMode::Off)
-        }
-        ResourceFault::KilledInstance { id } => instances::act(region, Action::Start, id).map(drop),
-        ResourceFault::PausedInstance { id } => instances::act(region, Action::Resume, id).map(drop),
-    };
-    // If all hosts work, a refusal means that the table or instance no longer exists.
-    if result.is_err() && !Status::gather(region).hosts.iter().all(|host| host.is_well()) {
-        return result;
-    }
-    Ledger::record(region, |ledger| ledger.set_resource_fault(fault.clone(), false));
-    Ok(())
-}
-
 /// Stops the controller and discards the faults that end with the region's processes.
 pub fn shut_down(region: &Region) -> Result<()> {
     controller_process::stop(region);
@@ -100,10 +85,9 @@ pub fn shut_down(region: &Region) -> Result<()> {
         return Ok(());
     }
     Ledger::record(region, |ledger| {
-        ledger.end_orders(|_| true);
+        ledger.end_orders(|fault| !matches!(fault.kind, FaultKind::Throttle { .. }));
         ledger.hosts.clear();
         ledger.slow.clear();
-        ledger.restores.clear();
         ledger.resources.retain(|fault| matches!(fault, ResourceFault::Throttle { .. }));
     });
     hosts::write_node_faults(region)

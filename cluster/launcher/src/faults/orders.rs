@@ -1,204 +1,179 @@
-//! What the controller does with an order: it stores it, and carries it out afterwards.
+//! What the controller does with an order. It stores the faults that are to begin or end, and [`super::reconcile`] applies
+//! them afterwards.
 
-use super::ledger::{Ledger, Restore, has_ended};
-use super::{hosts, now_unix_ms};
+use super::ledger::{Ledger, ResourceFault};
+use super::{api, hosts, now_unix_ms, resources};
 use crate::{Host, Region, chaos};
 use anyhow::{Result, ensure};
-use breakwater_faults_contract::hosts::{FaultState, HostFault, HostFaultKind, Order};
+use breakwater_faults_contract::hosts::{FaultKind, FaultState, INSTANCE_PREFIX, Injection, Order, OrderedFault};
+use breakwater_types::{AccountId, NodeKind};
+use std::sync::{Mutex, PoisonError};
 
 const ACTIVE_ORDERS_MAX: usize = 40;
+/// Every account may order faults of its tables and instances, so some room is reserved for those of hosts.
+const RESOURCE_ORDERS_MAX: usize = 32;
 const ID_BYTES_MAX: usize = 128;
 const TEXT_BYTES_MAX: usize = 1_024;
 
-fn resolve<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
-    ensure!(target.len() <= TEXT_BYTES_MAX, "the target is too long");
-    let mut hosts = Vec::new();
-    for one in target.split(',') {
-        hosts.extend(chaos::targets(region, one.trim())?);
-    }
-    hosts.sort_by_key(|host| host.name.as_str());
-    hosts.dedup_by_key(|host| host.name.as_str());
-    Ok(hosts)
-}
-
-fn named<'a>(region: &'a Region, names: &[String]) -> Vec<&'a Host> {
-    region.hosts.iter().filter(|host| names.contains(&host.name.to_string())).collect()
-}
-
-/// Stores an order, and returns the hosts that it affects.
-pub fn accept(region: &Region, order: Order) -> Result<Vec<String>> {
-    let check_id = |id: &str| {
-        let is_valid = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        ensure!(is_valid && (1..=ID_BYTES_MAX).contains(&id.len()), "the fault's id is invalid");
-        Ok(())
-    };
+/// Returns the hosts that the order affects.
+pub fn carry_out(region: &Region, order: Order) -> Result<Vec<String>> {
     match order {
-        Order::Inject { id, kind, target, duration_ms, source } => {
-            check_id(&id)?;
-            // A role may have moved since the first attempt.
-            if let Some(existing) = Ledger::load(region).orders.into_iter().find(|fault| fault.id == id) {
-                return Ok(existing.hosts);
-            }
-            let hosts = hosts::names(&hosts::applicable(kind, &target, resolve(region, &target)?)?);
-            let started_unix_ms = now_unix_ms();
-            let ends_unix_ms = duration_ms.map(|ms| started_unix_ms.saturating_add_unsigned(ms));
-            let state = FaultState::Starting;
-            let fault = HostFault { id, kind, target, hosts, source, started_unix_ms, ends_unix_ms, state };
-            Ledger::update(region, |ledger| add(ledger, fault))?
-        }
+        Order::Inject(injection) => inject(region, injection, |_| true),
         Order::End { id, source } => {
             check_id(&id)?;
             Ledger::update(region, |ledger| end(ledger, id, source))
         }
-        Order::Restore { target, source } => {
-            let hosts = hosts::names(&resolve(region, &target)?);
-            Ledger::update(region, |ledger| {
-                ledger.restores.retain(|restore| restore.hosts != hosts);
-                ledger.restores.push(Restore { target, hosts: hosts.clone(), source });
-            })?;
-            Ok(hosts)
+        Order::Restore { target, source, only } => restore(region, &target, only, &source),
+        Order::Clear { source } => super::clear(region, &source, &mut |_| {}).map(|()| Vec::new()),
+        Order::Resolve { target, account, kind } => resolve(region, &target, account.as_ref(), kind),
+        Order::ListUnready => list_unready(region),
+        Order::AwaitFrontDoors { present, absent } => {
+            api::wait_for_front_doors(region, &present, &absent).map(|()| Vec::new())
         }
+        Order::Refresh => Ok(Vec::new()),
     }
 }
 
-fn add(ledger: &mut Ledger, fault: HostFault) -> Result<Vec<String>> {
+fn check_id(id: &str) -> Result<()> {
+    let is_valid = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    ensure!(is_valid && (1..=ID_BYTES_MAX).contains(&id.len()), "the fault's id is invalid");
+    Ok(())
+}
+
+fn resolve(region: &Region, target: &str, account: Option<&AccountId>, kind: Option<FaultKind>) -> Result<Vec<String>> {
+    ensure!(target.len() <= TEXT_BYTES_MAX, "the target is too long");
+    let mut hosts = Vec::new();
+    for one in target.split(',') {
+        hosts.extend(chaos::targets_in(region, one.trim(), account)?);
+    }
+    hosts.sort_by_key(|host| host.name.as_str());
+    hosts.dedup_by_key(|host| host.name.as_str());
+    Ok(hosts::names(&hosts::applicable(kind.unwrap_or(FaultKind::Kill), target, hosts)?))
+}
+
+/// Stores a fault, unless the ledger no longer fulfils the condition.
+pub fn inject(region: &Region, mut injection: Injection, condition: impl Fn(&Ledger) -> bool) -> Result<Vec<String>> {
+    check_id(&injection.id)?;
+    // A role may have moved since the first attempt.
+    if let Some(existing) = Ledger::load(region).orders.into_iter().find(|fault| fault.id == injection.id) {
+        return Ok(existing.hosts);
+    }
+    let is_of_hosts = !injection.kind.is_of_table() && !injection.target.starts_with(INSTANCE_PREFIX);
+    if is_of_hosts && injection.hosts.is_empty() {
+        injection.hosts = resolve(region, &injection.target, injection.account.as_ref(), Some(injection.kind))?;
+    }
+    let fault = OrderedFault::starting(injection, now_unix_ms());
+    Ledger::update(region, |ledger| if condition(ledger) { add(ledger, fault) } else { Ok(Vec::new()) })?
+}
+
+fn add(ledger: &mut Ledger, fault: OrderedFault) -> Result<Vec<String>> {
     if let Some(existing) = ledger.orders.iter().find(|existing| existing.id == fault.id) {
         return Ok(existing.hosts.clone());
     }
-    // A fault without an end is repeated by each press of a button.
-    ledger.end_orders(|other| other.ends_unix_ms.is_none() && (other.kind, &other.hosts) == (fault.kind, &fault.hosts));
-    // Nor does such a fault learn that `up` or `chaos` has undone it.
-    let (hosts, has_slow_links) = (ledger.hosts.clone(), !ledger.slow.is_empty());
-    ledger.end_orders(|other| {
-        let lasts = |name| match other.kind {
-            HostFaultKind::Slow { .. } => has_slow_links,
-            kind => hosts.get(name).is_some_and(|faults| faults.contains(&kind)),
-        };
-        other.ends_unix_ms.is_none() && other.state == FaultState::Active && !other.hosts.iter().any(lasts)
-    });
-    let active = ledger.orders.iter().filter(|fault| !has_ended(fault)).count();
-    ensure!(active < ACTIVE_ORDERS_MAX, "the region already has {ACTIVE_ORDERS_MAX} faults of hosts");
+    // A fault without an end is repeated by each press of a button, and the new one replaces it.
+    let is_replaced = |other: &OrderedFault| {
+        other.ends_unix_ms.is_none()
+            && fault.ends_unix_ms.is_none()
+            && other.kind == fault.kind
+            && other.hosts == fault.hosts
+            && ResourceFault::of(other) == ResourceFault::of(&fault)
+    };
+    let active = || ledger.orders.iter().filter(|other| !other.has_ended() && !is_replaced(other));
+    ensure!(active().count() < ACTIVE_ORDERS_MAX, "the region already has {ACTIVE_ORDERS_MAX} faults");
+    ensure!(
+        !fault.hosts.is_empty() || active().filter(|other| other.hosts.is_empty()).count() < RESOURCE_ORDERS_MAX,
+        "the region already has {RESOURCE_ORDERS_MAX} faults of tables and instances"
+    );
+    ledger.end_orders(is_replaced);
     ledger.orders.push(fault.clone());
     Ok(fault.hosts)
 }
 
 fn end(ledger: &mut Ledger, id: String, source: String) -> Vec<String> {
     if let Some(fault) = ledger.orders.iter_mut().find(|fault| fault.id == id) {
-        if !has_ended(fault) {
+        if !fault.has_ended() {
             fault.state = FaultState::Ending;
         }
         return fault.hosts.clone();
     }
     // The order to inject it may still be on its way through another control node.
-    ledger.orders.push(HostFault {
-        id,
-        kind: HostFaultKind::Kill,
-        target: String::new(),
-        hosts: Vec::new(),
-        source,
-        started_unix_ms: now_unix_ms(),
-        ends_unix_ms: None,
-        state: FaultState::Ended,
-    });
+    let injection = Injection::new(id, FaultKind::Kill, String::new(), None, source);
+    ledger.orders.push(OrderedFault { state: FaultState::Ended, ..OrderedFault::starting(injection, now_unix_ms()) });
     Vec::new()
 }
 
-fn is_due(fault: &HostFault, now_unix_ms: i64) -> bool {
-    !has_ended(fault) && (fault.state == FaultState::Ending || fault.ends_unix_ms.is_some_and(|end| end <= now_unix_ms))
-}
-
-pub fn has_work(ledger: &Ledger) -> bool {
-    let now = now_unix_ms();
-    !ledger.restores.is_empty()
-        || ledger.orders.iter().any(|fault| fault.state == FaultState::Starting || is_due(fault, now))
-}
-
-/// The hosts of a fault that no other fault of its kind still needs.
-fn released_hosts(ledger: &Ledger, fault: &HostFault, now_unix_ms: i64) -> Vec<String> {
-    let is_same_kind = |other: &HostFault| std::mem::discriminant(&other.kind) == std::mem::discriminant(&fault.kind);
-    let holds = |other: &&HostFault| {
-        other.id != fault.id && other.ends_unix_ms.is_some() && !has_ended(other) && !is_due(other, now_unix_ms)
-    };
-    let others: Vec<&HostFault> = ledger.orders.iter().filter(holds).filter(|other| is_same_kind(other)).collect();
-    fault.hosts.iter().filter(|name| others.iter().all(|other| !other.hosts.contains(name))).cloned().collect()
-}
-
-/// Carries out what is due. After an error the rest is still done, and the next call retries.
-pub fn reconcile(region: &Region) -> Result<()> {
-    let (ledger, now) = (Ledger::load(region), now_unix_ms());
-    let set_state = |id: &str, is_expected: &dyn Fn(&HostFault) -> bool, state: FaultState| {
-        Ledger::update(region, |ledger| {
-            if let Some(fault) = ledger.orders.iter_mut().find(|fault| fault.id == id && is_expected(fault)) {
-                fault.state = state;
+fn restore(region: &Region, target: &str, only: Option<FaultKind>, source: &str) -> Result<Vec<String>> {
+    if let Some(id) = target.strip_prefix(INSTANCE_PREFIX) {
+        let recorded = Ledger::load(region).resources;
+        let faults = [
+            (FaultKind::Pause, ResourceFault::PausedInstance { id: id.to_owned() }),
+            (FaultKind::Kill, ResourceFault::KilledInstance { id: id.to_owned() }),
+        ];
+        for (kind, fault) in faults {
+            if only.is_none_or(|only| only == kind) && recorded.contains(&fault) {
+                resources::end(region, &fault, source)?;
             }
-        })
-    };
-    let mut result = Ok(());
-    for fault in &ledger.orders {
-        let HostFault { id, kind, target, source, .. } = fault;
-        let undo = || hosts::undo(region, *kind, target, &named(region, &released_hosts(&ledger, fault, now)), source);
-        if is_due(fault, now) {
-            result = result.and(undo().and_then(|()| set_state(id, &|_| true, FaultState::Ended)));
-        } else if fault.state == FaultState::Starting {
-            let state = match hosts::inject(region, *kind, target, &named(region, &fault.hosts), source) {
-                Ok(()) => FaultState::Active,
-                Err(error) if undo().is_ok() => FaultState::Failed(format!("{error:#}")),
-                Err(_) => FaultState::Ending,
-            };
-            result = result.and(set_state(id, &|fault| fault.state == FaultState::Starting, state));
         }
+        return Ok(Vec::new());
     }
-    for restore in &ledger.restores {
-        // It isn't retried, because it could undo a later fault. The user sees that the host is still down.
-        Ledger::update(region, |ledger| ledger.restores.retain(|other| other != restore))?;
-        let restored = hosts::restore(region, &restore.target, &named(region, &restore.hosts), &restore.source);
-        result = result.and(restored.map(drop));
+    let names = resolve(region, target, None, None)?;
+    let hosts = hosts::named(region, &names);
+    match only {
+        Some(kind) => hosts::undo(region, kind, target, &hosts, source)?,
+        None => drop(hosts::restore(region, target, &hosts, source)?),
     }
-    result
+    Ok(names)
+}
+
+fn list_unready(region: &Region) -> Result<Vec<String>> {
+    let hosts: Vec<&Host> = region.hosts.iter().filter(|host| host.kind != NodeKind::Edge).collect();
+    let unready = Mutex::new(Vec::new());
+    region.each(&hosts, |host| {
+        if region.why_not_ready(host).is_some() {
+            unready.lock().unwrap_or_else(PoisonError::into_inner).push(host.name.to_string());
+        }
+        Ok(())
+    })?;
+    Ok(unready.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::reconcile::has_work;
 
-    fn kill(id: &str, hosts: &[&str], ends_unix_ms: i64) -> HostFault {
-        HostFault {
-            id: id.to_owned(),
-            kind: HostFaultKind::Kill,
-            target: String::new(),
-            hosts: hosts.iter().map(ToString::to_string).collect(),
-            source: String::new(),
-            started_unix_ms: 0,
-            ends_unix_ms: Some(ends_unix_ms),
-            state: FaultState::Starting,
-        }
+    fn kill(id: &str, target: &str, hosts: &[&str]) -> OrderedFault {
+        let injection = Injection::new(id.to_owned(), FaultKind::Kill, target.to_owned(), None, String::new());
+        OrderedFault { hosts: hosts.iter().map(ToString::to_string).collect(), ..OrderedFault::starting(injection, 0) }
     }
 
     #[test]
     fn a_fault_that_was_ended_before_it_arrived_is_never_injected() {
         let mut ledger = Ledger::default();
         end(&mut ledger, "a".to_owned(), String::new());
-        assert_eq!(add(&mut ledger, kill("a", &["x"], i64::MAX)).unwrap(), [""; 0]);
+        assert_eq!(add(&mut ledger, kill("a", "x", &["x"])).unwrap(), [""; 0]);
         assert!(!has_work(&ledger));
-        add(&mut ledger, kill("b", &["x"], i64::MAX)).unwrap();
-        add(&mut ledger, kill("b", &["y"], i64::MAX)).unwrap();
+        add(&mut ledger, kill("b", "x", &["x"])).unwrap();
+        add(&mut ledger, kill("b", "y", &["y"])).unwrap();
         assert!(has_work(&ledger) && ledger.orders.len() == 2);
     }
 
     #[test]
-    fn faults_that_were_undone_otherwise_do_not_count_toward_the_limit() {
+    fn a_repeated_fault_does_not_count_toward_the_limit() {
         let mut ledger = Ledger::default();
         for n in 0..2 * ACTIVE_ORDERS_MAX {
-            let fault = kill(&n.to_string(), &[&format!("host-{n}")], 0);
-            add(&mut ledger, HostFault { ends_unix_ms: None, state: FaultState::Active, ..fault }).unwrap();
+            add(&mut ledger, kill(&n.to_string(), "x", &["x"])).unwrap();
         }
-        assert_eq!(ledger.orders.iter().filter(|fault| !has_ended(fault)).count(), 1);
+        assert_eq!(ledger.orders.iter().filter(|fault| !fault.has_ended()).count(), 1);
     }
 
     #[test]
-    fn a_host_stays_down_until_the_last_of_its_faults_ends() {
-        let ledger = Ledger { orders: vec![kill("a", &["x", "y"], 10), kill("b", &["y"], 20)], ..Ledger::default() };
-        assert_eq!(released_hosts(&ledger, &ledger.orders[0], 10), ["x"]);
-        assert_eq!(released_hosts(&ledger, &ledger.orders[0], 20), ["x", "y"]);
+    fn faults_of_instances_leave_room_for_those_of_hosts() {
+        let mut ledger = Ledger::default();
+        for n in 0..RESOURCE_ORDERS_MAX {
+            add(&mut ledger, kill(&n.to_string(), &format!("instance:i-{n}"), &[])).unwrap();
+        }
+        assert!(add(&mut ledger, kill("a", "instance:i-a", &[])).is_err());
+        add(&mut ledger, kill("b", "x", &["x"])).unwrap();
     }
 }

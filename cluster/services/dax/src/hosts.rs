@@ -5,6 +5,7 @@ use crate::prelude::{AwsError, invalid};
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{NodeKind, NodeName, Region, Zone};
@@ -134,7 +135,8 @@ impl Hosts {
         let route = |cluster: ClusterRecord| {
             let node = running.get(&cluster.id).into_iter().flatten().find(|host| cluster.nodes.contains(host));
             let to = node.and_then(|host| self.address(host)).map(|address| SocketAddr::new(address, cluster.port()));
-            json!({"port": first_port + cluster.number, "to": to, "generation": 1, "cluster": cluster.name, "node": node})
+            json!({"port": first_port + cluster.number, "to": to, "generation": 1, "cluster": cluster.name, "node": node,
+                   "account": scope_of(&cluster.owner).map(|scope| scope.account)})
         };
         self.records().into_iter().map(route).collect()
     }

@@ -11,6 +11,7 @@ use breakwater_cache_contract::shards::Shard;
 use breakwater_failover::{HostReports, ServerState};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_stored};
+use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_supervisor::Peers;
 use breakwater_types::{NodeKind, NodeName, Region, Zone};
@@ -242,6 +243,7 @@ impl Hosts {
             let mut first = route(0, entry, generation);
             // The `chaos` command finds a cache's hosts through these keys.
             first[0]["cache"] = record.name.as_str().into();
+            first[0]["account"] = json!(scope_of(&record.owner).map(|scope| scope.account));
             (first[0]["primary"], first[0]["standby"]) =
                 (json!(host(primary.map(|member| member.n))), json!(host(record.group.standby)));
             let mut routes = first;

@@ -6,7 +6,7 @@ use crate::parameters::{self, Values, alarm_name};
 use crate::prelude::*;
 use crate::quota_exceeded;
 use crate::targets::{ResourceType, Selection};
-use breakwater_faults_contract::api::{self, EXEMPT_SERVICE};
+use breakwater_faults_contract::api::{self, EXEMPT_SERVICES};
 use breakwater_protocols::Model;
 use std::collections::BTreeSet;
 
@@ -78,7 +78,7 @@ fn check_operations(parameters: Values<'_>) -> Result<(), String> {
     };
     let models: Vec<&Model> =
         breakwater_models::names().filter_map(breakwater_models::get).filter(is_of_service).collect();
-    if models.is_empty() || service == EXEMPT_SERVICE {
+    if models.is_empty() || EXEMPT_SERVICES.contains(&service) {
         return Err(format!("Faults can't be injected into the service \"{service}\"."));
     }
     let exists = |pattern: &String| {

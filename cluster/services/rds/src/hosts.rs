@@ -5,6 +5,7 @@ use crate::api::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report};
 use breakwater_transport::{Kind, Transport};
@@ -194,6 +195,7 @@ impl Hosts {
             let instance = owner.rsplit('/').next();
             let generation = group.generation + u64::from(is_deleting) * (1 << 32);
             let shared = json!({"port": endpoints.shared(&record).port(), "to": to, "generation": generation,
+                   "account": scope_of(&record.owner).map(|scope| scope.account),
                    "instance": instance, "primary": group.primary, "standby": group.standby});
             let own = endpoints.chosen(&record);
             let own = own.map(|at| json!({"at": at.ip(), "port": at.port(), "to": to, "generation": generation}));

@@ -21,6 +21,7 @@ const ORDERS_MAX: usize = 256;
 pub struct ControllerLink {
     state: Mutex<State>,
     has_orders: Notify,
+    has_report: Notify,
 }
 
 #[derive(Default)]
@@ -53,6 +54,7 @@ impl ControllerLink {
             state.polled_at = Some(Instant::now());
             if let Some(report) = poll.report {
                 state.report = Some(Arc::new(report));
+                self.has_report.notify_waiters();
             }
             for (number, result) in poll.results {
                 if let Some(sender) = state.waiting.remove(&number) {
@@ -103,6 +105,15 @@ impl FaultController for ControllerLink {
     fn report(&self) -> Option<Arc<Report>> {
         let state = self.state.lock();
         state.report.clone().filter(|_| state.is_polled())
+    }
+
+    fn next_report(&self, previous: Arc<Report>) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async move {
+            let notified = self.has_report.notified();
+            if self.state.lock().report.as_ref().is_some_and(|report| Arc::ptr_eq(report, &previous)) {
+                notified.await;
+            }
+        })
     }
 }
 

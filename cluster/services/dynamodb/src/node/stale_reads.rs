@@ -24,6 +24,8 @@ const SNAPSHOT_INTERVAL_MIN: Duration = Duration::from_millis(5);
 #[serde(deny_unknown_fields)]
 struct StaleRequest {
     table: String,
+    /// Without it, the tables of this name in all accounts are meant.
+    account: Option<breakwater_types::AccountId>,
     /// The lag. Zero restores normal reads.
     ms: u64,
 }
@@ -89,12 +91,14 @@ async fn take_snapshots(replica: Weak<Replica>, lag: Duration) {
 impl Replicas {
     /// Handles the admin action, and returns the number of the table's replicas on this node.
     pub fn make_stale(&self, body: &[u8]) -> Result<Value, String> {
-        let StaleRequest { table, ms } = serde_json::from_slice(body).map_err(|e| e.to_string())?;
+        let StaleRequest { table, account, ms } = serde_json::from_slice(body).map_err(|e| e.to_string())?;
         if ms > LAG_MS_MAX {
             return Err(format!("reads can lag by {LAG_MS_MAX} ms at most"));
         }
         let lag = Duration::from_millis(ms);
-        let replicas = self.of_table(&table);
+        let mut replicas = self.of_table(&table);
+        replicas
+            .retain(|replica| account.as_ref().is_none_or(|id| *id == replica.partition.descriptor().scope.account));
         replicas.iter().for_each(|replica| replica.set_lag(lag));
         Ok(json!({ "replicas": replicas.len() }))
     }

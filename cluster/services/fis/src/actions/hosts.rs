@@ -4,7 +4,7 @@ use super::authorization::{self, Permission};
 use super::{ActionRun, BEGIN, failed};
 use crate::prelude::*;
 use crate::targets::{ResourceType, controller_unreachable};
-use breakwater_faults_contract::hosts::{FaultState, HostFaultKind, Order, OrderError};
+use breakwater_faults_contract::hosts::{FaultKind, FaultState, Injection, Order, OrderError};
 use breakwater_resources::zones;
 
 /// None if the controller's latest report doesn't have the fault.
@@ -21,7 +21,7 @@ async fn send(run: &ActionRun<'_>, order: Order) -> Result<(), AwsError> {
 }
 
 /// Returns whether the fault has been applied.
-pub async fn inject(run: &ActionRun<'_>, kind: HostFaultKind) -> Result<bool, AwsError> {
+pub async fn inject(run: &ActionRun<'_>, kind: FaultKind) -> Result<bool, AwsError> {
     match state(run) {
         Some(FaultState::Starting) => return Ok(false),
         Some(FaultState::Failed(reason)) => return Err(failed(reason)),
@@ -41,11 +41,11 @@ pub async fn inject(run: &ActionRun<'_>, kind: HostFaultKind) -> Result<bool, Aw
         }
     }
     let kind = match (kind, run.parameters.number("delayMilliseconds")) {
-        (HostFaultKind::Slow { .. }, Some(ms)) => HostFaultKind::Slow { ms: ms.into() },
+        (FaultKind::Slow { .. }, Some(ms)) => FaultKind::Slow { ms: ms.into() },
         _ => kind,
     };
     let (duration_ms, source) = (run.parameters.duration_ms().map(i64::unsigned_abs), run.experiment.id.clone());
-    send(run, Order::Inject { id: run.id(), kind, target: targets.join(","), duration_ms, source }).await?;
+    send(run, Order::Inject(Injection::new(run.id(), kind, targets.join(","), duration_ms, source))).await?;
     Ok(false)
 }
 

@@ -7,7 +7,7 @@ pub use operations::{ACTION, OPERATIONS};
 use crate::parameters::{Format, Parameter, optional, required};
 use crate::targets::ResourceType;
 use breakwater_faults_contract::api::{DELAY_MS_MAX, ErrorKind};
-use breakwater_faults_contract::hosts::{HostFaultKind, SLOW_MS_MAX};
+use breakwater_faults_contract::hosts::{FaultKind, SLOW_MS_MAX};
 
 #[derive(Clone, Copy)]
 pub enum ActionKind {
@@ -25,7 +25,7 @@ pub enum ActionKind {
     ApiDelay,
     ThrottleTables,
     /// The delay of `Slow` is a parameter.
-    HostFault(HostFaultKind),
+    HostFault(FaultKind),
 }
 
 pub struct ActionType {
@@ -111,7 +111,7 @@ const CACHE_ACTION: &str = "aws:elasticache:replicationgroup-interrupt-az-power"
 #[rustfmt::skip]
 pub const ACTIONS: &[ActionType] = {
     use ActionKind::*;
-    use HostFaultKind::{Cut, FillDisk, Kill, Pause, Slow};
+    use FaultKind::{Cut, FillDisk, Kill, Pause, Slow};
     use ResourceType::*;
     &[
         action("aws:cloudwatch:assert-alarm-state", AssertAlarmState, None, ALARM_STATES,
