@@ -90,7 +90,9 @@ def presses(own, user):
     lookup = [{"AttributeKey": "Username", "AttributeValue": user}]
     events = retried(lambda: own.client("cloudtrail").lookup_events(LookupAttributes=lookup))["Events"]
     records = [json.loads(event["CloudTrailEvent"]) for event in events if event["EventSource"] == "breakwater.amazonaws.com"]
-    return [(one["eventName"], *one["requestParameters"].values(), one.get("errorCode")) for one in records]
+    pressed = [one for one in records if one["eventName"] in ("InjectFault", "RestoreHosts")]
+    return [(one["eventName"], one["requestParameters"]["action"], one["requestParameters"]["target"], one.get("errorCode"))
+            for one in pressed]
 
 
 def same_timeline(own, page):

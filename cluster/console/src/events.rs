@@ -1,9 +1,8 @@
-//! What signing in and out leaves in CloudTrail, as AWS records it, and the events of the map's buttons.
+//! What signing in and out leaves in CloudTrail, as AWS records it.
 
 use super::Console;
 use super::asked::Asked;
 use super::session::Person;
-use super::visitor::Visitor;
 use breakwater_aws::AwsError;
 use breakwater_aws::audit::{self, Event};
 use breakwater_types::{AccountId, rfc3339};
@@ -25,14 +24,6 @@ pub struct SignIn<'a> {
     /// None where it succeeded.
     pub failure: Option<&'static str>,
     pub mfa: Option<&'a str>,
-}
-
-/// Something that a visitor does in the console without calling an operation.
-pub struct Action {
-    pub name: &'static str,
-    pub parameters: Value,
-    /// ARNs.
-    pub resources: Vec<String>,
 }
 
 fn identity(whom: &Whom<'_>) -> Value {
@@ -125,56 +116,6 @@ impl Console {
             return Ok(());
         }
         let event = event(self.region.as_str(), asked, self.iam.clock.unix_ms(), &of);
-        self.recorder.record(vec![event], self.deadline()).await
-    }
-
-    /// Returns once the event is on this node's disk, which needs no quorum.
-    pub async fn record_action(
-        &self,
-        visitor: &Visitor<'_>,
-        action: &Action,
-        error: Option<&AwsError>,
-    ) -> Result<(), AwsError> {
-        if !self.recorder.is_active() {
-            return Ok(());
-        }
-        let (id, unix_ms, session) = (audit::new_id(), self.iam.clock.unix_ms(), &visitor.session);
-        let (person, asked) = (&session.person, visitor.asked);
-        let mut user = identity(&Whom::Known(person));
-        user["accessKeyId"] = session.id.as_str().into();
-        let mut record = json!({
-            "eventVersion": "1.08",
-            "userIdentity": user,
-            "eventTime": rfc3339(unix_ms.div_euclid(1_000)),
-            "eventSource": "breakwater.amazonaws.com",
-            "eventName": action.name,
-            "awsRegion": self.region.as_str(),
-            "sourceIPAddress": asked.source.ip().to_canonical().to_string(),
-            "userAgent": asked.user_agent().map(|agent| agent.chars().take(AGENT_CHARACTERS_MAX).collect::<String>()),
-            "requestParameters": action.parameters,
-            "responseElements": null,
-            "eventID": audit::uuid(id),
-            "readOnly": false,
-            "resources": action.resources.iter().map(|arn| json!({"accountId": person.account, "ARN": arn})).collect::<Vec<_>>(),
-            "eventType": "AwsConsoleAction",
-            "managementEvent": true,
-            "recipientAccountId": person.account,
-            "eventCategory": "Management",
-            "sessionCredentialFromConsole": "true",
-        });
-        if let Some(error) = error {
-            (record["errorCode"], record["errorMessage"]) = (json!(error.code), json!(error.message));
-        }
-        let event = Event {
-            account: person.account.clone(),
-            unix_ms,
-            id,
-            done: error.is_none(),
-            access_key_id: session.id.clone(),
-            user_name: person.name().to_owned(),
-            resources: action.resources.clone(),
-            record: record.to_string(),
-        };
         self.recorder.record(vec![event], self.deadline()).await
     }
 }

@@ -17,7 +17,7 @@ use breakwater_types::{GroupId, NodeName, SharedClock};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -59,6 +59,8 @@ pub struct Observer {
     /// Wakes the task that stores events, and the one that samples.
     events_added: Notify,
     opened: Notify,
+    /// The number of completed ticks.
+    ticks: watch::Sender<u64>,
     watched_at: Mutex<Option<Instant>>,
     view: Mutex<Arc<View>>,
     samples: Mutex<Arc<Samples>>,
@@ -91,6 +93,7 @@ impl Observer {
             timeline: Timeline::new(platform.transport.name().clone(), platform.meta.clone()),
             events_added: Notify::new(),
             opened: Notify::new(),
+            ticks: watch::Sender::new(0),
             watched_at: Mutex::default(),
             view: Mutex::default(),
             samples: Mutex::default(),
@@ -111,6 +114,18 @@ impl Observer {
 
     pub fn history(&self) -> Arc<History> {
         self.timeline.history()
+    }
+
+    /// Waits until the view and the timeline have what this node's mirrors and the controller's report have now.
+    #[breakwater_build::boxed]
+    pub async fn refresh(&self) {
+        let mut ticks = self.ticks.subscribe();
+        // A tick that is running may have read its sources already.
+        for _ in 0..2 {
+            self.liveness.changed.notify_one();
+            // The sender is a field of `self`, so it can't be gone.
+            let _ = ticks.changed().await;
+        }
     }
 
     /// Returns the latest samples. They are taken for as long as this is called.
@@ -186,6 +201,7 @@ impl Observer {
         };
         loop {
             self.tick(&mut progress);
+            self.ticks.send_modify(|ticks| *ticks += 1);
             // Either outcome starts the next tick.
             let _ = tokio::time::timeout(idle::aligned(TICK), self.liveness.changed.notified()).await;
         }
