@@ -1,4 +1,4 @@
-//! Calls the region's services as any client does, with AWS's JSON protocol and Signature Version 4.
+//! Calls the region's services as any client does, with AWS's JSON or Query protocol and Signature Version 4.
 
 use crate::hosts::FRONT_PORT;
 use crate::public_keys::sha256_hex;
@@ -6,6 +6,7 @@ use crate::{AdminCredentials, Region, pages};
 use anyhow::Result;
 use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -44,16 +45,27 @@ fn hmac_sha256(key: &[u8], text: &str) -> hmac::Tag {
 
 impl Client {
     /// Returns the status and the body of the response.
-    /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html>
     pub fn call(&self, service: &str, target: &str, request: &Value) -> Result<(u16, String)> {
+        self.post(service, Some(target), "application/x-amz-json-1.1", &request.to_string())
+    }
+
+    /// The same for the Query protocol, whose responses are XML.
+    pub fn query(&self, service: &str, members: &[(&str, &str)]) -> Result<(u16, String)> {
+        let encode = |(name, value): &(&str, &str)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+        let form = members.iter().map(encode).collect::<Vec<_>>().join("&");
+        self.post(service, None, "application/x-www-form-urlencoded; charset=utf-8", &form)
+    }
+
+    /// <https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html>
+    fn post(&self, service: &str, target: Option<&str>, content_type: &str, body: &str) -> Result<(u16, String)> {
         let Client { address, region, credentials } = self;
-        let (body, now) = (request.to_string(), OffsetDateTime::now_utc());
+        let now = OffsetDateTime::now_utc();
         let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
         let date = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
         // They are in the order of their names, after `host`.
         let mut headers = vec![("x-amz-date", date.clone())];
         headers.extend(credentials.session_token.clone().map(|token| ("x-amz-security-token", token)));
-        headers.push(("x-amz-target", target.to_owned()));
+        headers.extend(target.map(|target| ("x-amz-target", target.to_owned())));
         let names: String = headers.iter().map(|(name, _)| format!(";{name}")).collect();
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         let canonical = format!("POST\n/\n\nhost:{address}\n{lines}\nhost{names}\n{}", sha256_hex(body.as_bytes()));
@@ -70,10 +82,10 @@ impl Client {
         );
         headers.extend([
             ("Authorization", authorization),
-            ("Content-Type", "application/x-amz-json-1.1".to_owned()),
+            ("Content-Type", content_type.to_owned()),
             ("User-Agent", concat!("breakwater/", env!("CARGO_PKG_VERSION")).to_owned()),
         ]);
-        pages::post(*address, "/", &headers, &body, TIMEOUT)
+        pages::post(*address, "/", &headers, body, TIMEOUT)
     }
 }
 

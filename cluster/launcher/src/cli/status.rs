@@ -4,7 +4,7 @@ use super::RegionArgs;
 use super::output::print;
 use crate::status::format_partitions;
 use crate::tables::{self, Target};
-use crate::{HostStatus, Region, Status, faults};
+use crate::{HostStatus, Region, Status, faults, init_hooks};
 use anyhow::Result;
 use breakwater_types::AccountId;
 use clap::Args;
@@ -70,6 +70,8 @@ impl ShowStatus {
         loop {
             let mut status = if self.watch { Status::gather(&region) } else { settled(&region) };
             status.faults = faults::list(&region, &status);
+            // After the hosts: `up --init` publishes its progress before it starts them.
+            status.problems.extend(init_hooks::problem(&region));
             if self.json {
                 print(&serde_json::to_string(&status)?)?;
             } else if self.watch {

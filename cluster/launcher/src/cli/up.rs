@@ -3,6 +3,7 @@
 use super::RegionArgs;
 use super::input::hidden_line;
 use super::output::say;
+use crate::init_hooks::{self, InitOptions};
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
 use crate::{AdminKey, Region, StartOptions, data_nodes, faults, find_programs, host_commands, names};
@@ -27,8 +28,13 @@ Environment:
 #[derive(Args)]
 #[command(after_help = ENVIRONMENT)]
 pub struct Up {
+    /// Prints only errors, and the names and output of init hooks.
+    #[arg(long)]
+    quiet: bool,
     #[command(flatten)]
     options: StartOptions,
+    #[command(flatten)]
+    init: InitOptions,
     /// Stores a node setting with the region, such as smtp=127.0.0.1:25. It applies to every kind of node that has the
     /// setting, or to one kind: control-node:log=debug. KEY=- reads a secret value from standard input.
     #[arg(long, value_name = "[KIND:]KEY=VALUE", help_heading = STORED_SETTINGS)]
@@ -71,11 +77,17 @@ impl Up {
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let began = Instant::now();
         let mut region = args.open(self.options.settings(&args.name))?;
-        let mut report = |line: &str| say(&format!("  {line}"));
+        let mut report_hooks = |line: &str| say(&format!("  {line}"));
+        let mut report = |line: &str| {
+            if !self.quiet {
+                say(&format!("  {line}"));
+            }
+        };
         region.must_have(&self.options)?;
         let key = AdminKey::from_environment()?;
         region.must_have_key(key.as_ref())?;
         let changes = self.changes()?;
+        let hooks = self.init.discover()?;
         if args.docker {
             ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
             ensure!(!self.no_host_commands, "for containers, docker-compose.yml sets BREAKWATER_HOST_COMMANDS");
@@ -103,6 +115,7 @@ impl Up {
         }
         // An interrupted `node remove` may have taken a node off the lists.
         data_nodes::publish(&region)?;
+        let hooks = hooks.map(|hooks| hooks.begin(&region, &mut report_hooks)).transpose()?;
         let before = region.restart_counts();
         faults::hosts::record_start_of_all(&region);
         region.start(&mut report)?;
@@ -111,7 +124,13 @@ impl Up {
         }
         region.wait_started(READY_TIMEOUT, &before, &mut report)?;
         region.write_profile()?;
-        say(&welcome(&region, began.elapsed()));
+        match hooks {
+            Some(hooks) => hooks.finish(&mut report_hooks)?,
+            None => init_hooks::abandon(&region, &mut report_hooks)?,
+        }
+        if !self.quiet {
+            say(&welcome(&region, began.elapsed()));
+        }
         Ok(())
     }
 }
