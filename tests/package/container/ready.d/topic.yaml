@@ -1,0 +1,4 @@
+Resources:
+  Events:
+    Type: AWS::SNS::Topic
+    Properties: {TopicName: events}
