@@ -93,6 +93,12 @@ def test_every_page_has_an_example_that_a_test_runs():
     assert len(exempt) <= PAGES_WITHOUT_EXAMPLES_MAX
 
 
+def test_the_readme_begins_with_the_first_test_of_the_example():
+    block = next(pages.blocks((REPOSITORY / "README.md").read_text()))
+    assert "\ndef test_" in block.text
+    assert (REPOSITORY / "packaging/python/example/test_shop.py").read_text().startswith(block.text + "\n")
+
+
 def test_what_a_marker_names_exists():
     for page in PAGES:
         text = page.read_text()

@@ -100,3 +100,20 @@ def test_the_region_is_removed_after_a_signal(pytester, number):
             os.killpg(run.pid, number)
     wait_for(lambda: not folder.exists())
     wait_for(lambda: processes_in(folder), "".__eq__)
+
+
+@LONG
+def test_the_region_is_removed_if_pytest_is_killed_during_an_init_hook(pytester):
+    hook = f'cd "{pytester.path}"\necho "$$ $BREAKWATER_ROOT" >part\nmv part hooked\nexec sleep 600\n'
+    (pytester.mkdir("hooks") / "wait.sh").write_text(hook)
+    pytester.makepyfile("def test_nothing(region): pass")
+    with subprocess.Popen([sys.executable, "-m", "pytest", f"{UP} --init hooks"]) as run:
+        try:
+            wait_for(lambda: (pytester.path / "hooked").exists() or run.poll() is not None, timeout=300)
+            pid, folder = map(pathlib.Path, (pytester.path / "hooked").read_text().split())
+            assert processes_in(folder)
+        finally:
+            run.kill()
+    wait_for(lambda: not folder.exists())
+    wait_for(lambda: processes_in(folder), "".__eq__)
+    wait_for(lambda: not ("/proc" / pid).exists())

@@ -106,6 +106,8 @@ class Account:
     @contextlib.contextmanager
     def activate(self) -> Iterator[Account]:
         """Makes `boto3.client()` and subprocesses use the account. Afterwards it ends the faults of `self.faults`."""
+        # With --showlocals, pytest would print the keys in these variables.
+        __tracebackhide__ = True
         import boto3
 
         previous, desired = dict(os.environ), self.environment()
