@@ -8,10 +8,12 @@
 //! | work in the background | [`Task`], [`Pass`]; [`Expire`] |
 //! | evaluate or expand users' input | [`evaluate`], [`Evaluator`], [`Budget`] |
 //! | call another service | [`Clients`], [`Client`] |
+//! | take part in the reset or deletion of an account | [`account_cleanup`] |
 //! | start a service | [`Platform`] |
 //!
 //! This crate must not: know a service's records. `docs/development/add-a-service.md` builds a small service with it.
 
+pub mod account_cleanup;
 mod api;
 mod client;
 mod context;

@@ -1,5 +1,6 @@
 //! What a control node gives a service to start with.
 
+use crate::account_cleanup::AccountCleanup;
 use crate::client::{Clients, Gateway};
 use crate::direct::DirectReads;
 use crate::task::Tasks;
@@ -37,6 +38,7 @@ pub struct Platform {
     /// A mirror of the injected API faults.
     pub api_faults: Arc<Mirror>,
     pub mounts: Mutex<Mounts>,
+    pub account_cleanups: Mutex<Vec<Arc<dyn AccountCleanup>>>,
 }
 
 impl Platform {
@@ -54,6 +56,11 @@ impl Platform {
     /// Adds the check that the management calls of all services pass. A node has one.
     pub fn admit_with(&self, admission: Arc<dyn Admission>) {
         self.mounts.lock().admission = Some(admission);
+    }
+
+    /// Adds a service's part in the reset and the deletion of accounts.
+    pub fn clean_accounts_with(&self, cleanup: impl AccountCleanup) {
+        self.account_cleanups.lock().push(Arc::new(cleanup));
     }
 
     /// Starts a local copy of the control store's keys under a prefix.

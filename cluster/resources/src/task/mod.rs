@@ -166,6 +166,12 @@ impl Tasks {
         shared
     }
 
+    /// Cancels this node's workers of the records whose keys are selected, and returns how many were running. A worker
+    /// ends at its next await, so repeat the call until it returns 0.
+    pub fn cancel_workers(&self, select: &dyn Fn(&[u8]) -> bool) -> usize {
+        self.all.lock().iter().map(|shared| shared.cancel_workers(select)).sum()
+    }
+
     pub fn statuses(&self) -> Vec<TaskStatus> {
         self.all.lock().iter().map(|shared| shared.status.lock().clone()).collect()
     }

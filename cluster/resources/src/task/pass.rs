@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// The status lists at most this many unreadable records, and as many failed ones.
@@ -28,8 +28,8 @@ pub(super) struct Shared {
     meta: MetaClient,
     pub leadership: Leadership,
     pub status: Mutex<TaskStatus>,
-    /// The keys of records that have a worker.
-    workers: watch::Sender<BTreeSet<Vec<u8>>>,
+    /// The keys of records that have a worker, each with what cancels it.
+    workers: watch::Sender<BTreeMap<Vec<u8>, Arc<Notify>>>,
     /// What has gone wrong since the end of the previous pass.
     problems: Mutex<Problems>,
 }
@@ -52,9 +52,15 @@ impl Shared {
 
     pub async fn wait_for_workers(&self) {
         // The sender is in `self`, so this can't fail.
-        let _ = self.workers.subscribe().wait_for(BTreeSet::is_empty).await;
+        let _ = self.workers.subscribe().wait_for(BTreeMap::is_empty).await;
         let failed = std::mem::take(&mut self.problems.lock().failed);
         self.status.lock().failed_records.extend(failed);
+    }
+
+    /// Returns the number of workers that were selected.
+    pub fn cancel_workers(&self, select: &dyn Fn(&[u8]) -> bool) -> usize {
+        let workers = self.workers.borrow();
+        workers.iter().filter(|(key, _)| select(key)).inspect(|(_, cancel)| cancel.notify_one()).count()
     }
 
     fn report_failure(&self, key: &[u8], error: String) {
@@ -210,12 +216,20 @@ impl Pass {
         (key, revision): (&[u8], u64),
         work: impl Future<Output = Result<(), TaskError>> + Send + 'static,
     ) {
-        if self.shared.workers.send_if_modified(|workers| workers.insert(key.to_vec())) {
+        let cancel = Arc::new(Notify::new());
+        let add = |workers: &mut BTreeMap<Vec<u8>, Arc<Notify>>| {
+            !workers.contains_key(key) && workers.insert(key.to_vec(), cancel.clone()).is_none()
+        };
+        if self.shared.workers.send_if_modified(add) {
             let (worker, work): (_, Work<'static>) =
                 (Worker { shared: self.shared.clone(), key: key.to_vec() }, Box::pin(work));
             tokio::spawn(async move {
                 let worker = worker;
-                worker.shared.process(point, &worker.key, revision, work).await
+                tokio::select! {
+                    biased;
+                    () = cancel.notified() => {}
+                    _ = worker.shared.process(point, &worker.key, revision, work) => {}
+                }
             });
         }
     }

@@ -79,6 +79,7 @@ impl TestNode {
             vpcs: Arc::default(),
             api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
             mounts: Mutex::default(),
+            account_cleanups: Mutex::default(),
         };
         let platform = Arc::new(platform);
         Ok(TestNode { platform, clock, gateway, scope, permissions, term, front: OnceLock::new(), _store: store })

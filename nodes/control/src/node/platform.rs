@@ -47,6 +47,7 @@ impl Base {
             move |arn| tables.tags_of(arn)
         });
         let nodes = tables.nodes.clone();
+        stores.series.follow_accounts(identities.iam.mirror.clone());
         stores.maintain(settings, meta, &nodes, &tasks);
         let spool = start_spool(settings, network, stores, &front).await?;
         let blobs =
@@ -69,7 +70,7 @@ impl Base {
             nodes,
             blobs,
             secret_keys: identities.iam.keys.clone(),
-            authorizer: identities.guard.clone(),
+            authorizer: identities.fence.clone(),
             recorder: spool.clone(),
             tasks,
             gateway: gateway.clone(),
@@ -77,6 +78,7 @@ impl Base {
             api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
             direct_reads: Arc::default(),
             mounts: Default::default(),
+            account_cleanups: Default::default(),
         });
         Ok(Base { platform, tables, spool, gateway, controller })
     }
