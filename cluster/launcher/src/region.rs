@@ -422,15 +422,9 @@ impl Region {
 
     /// Deletes an account, by its number or its AWS profile, with all that it holds. Returns its number.
     pub fn delete_account(&self, named: &str) -> Result<String> {
-        let by_profile = |account: &String| self.profile_of(account).is_some_and(|profile| profile == named);
-        let account = self.accounts()?.into_iter().find(by_profile).unwrap_or_else(|| named.to_owned());
+        let account = self.account_named(named)?;
         let profile = self.profile_of(&account);
-        // An account with many objects takes several requests.
-        let mut start = serde_json::json!([]);
-        while !start.is_null() {
-            let request = serde_json::json!({ "account": account, "start": start });
-            start = self.ask_control("/accounts/delete", &request.to_string())?["next"].take();
-        }
+        self.empty_account("/accounts/delete", &account)?;
         if let Some(profile) = profile {
             profile::remove(&profile)?;
         }
@@ -441,7 +435,7 @@ impl Region {
     }
 
     /// The AWS profile that was written for an account.
-    fn profile_of(&self, account: &str) -> Option<String> {
+    pub(crate) fn profile_of(&self, account: &str) -> Option<String> {
         let text = fs::read_to_string(self.account_file("credentials", account)).ok()?;
         Some(text.lines().next()?.trim_matches(['[', ']']).to_owned())
     }

@@ -1,10 +1,11 @@
 //! Counts API calls for CloudWatch's `CallCount` metric in the AWS/Usage namespace.
 
+use crate::settings::Settings;
 use breakwater_aws::Plane;
 use breakwater_aws::usage::{Usage, Used};
-use breakwater_metrics::{Counter, MetricName, MetricSender, Minute, publish};
+use breakwater_metrics::{Counter, MetricName, MetricSender, Minute, Unit, publish};
 use breakwater_resources::Platform;
-use breakwater_types::{AccountId, NodeName};
+use breakwater_types::AccountId;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,35 +21,39 @@ const NAMES: [(&str, &str); 7] = [
     ("secretsmanager", "Secrets Manager"),
 ];
 
-/// The counters by service and operation, then by account.
-type Counters = HashMap<(&'static str, &'static str), HashMap<AccountId, Arc<Counter>>>;
-
 /// Counts calls, and passes them on to `next`.
 pub struct CallCounter {
     next: Arc<dyn Usage>,
     minute: Arc<Minute>,
-    counters: RwLock<Counters>,
+    first_account: AccountId,
+    /// By service and operation. A counter is never removed, so only the account that can't be deleted has any.
+    counters: RwLock<HashMap<(&'static str, &'static str), Arc<Counter>>>,
+}
+
+fn metric(used: &Used<'_>) -> MetricName {
+    let name = NAMES.iter().find(|(service, _)| *service == used.service);
+    let service = name.map_or_else(|| used.service.to_uppercase(), |(_, name)| (*name).to_owned());
+    let dimensions = [("Type", "API"), ("Resource", used.operation), ("Service", &service), ("Class", "None")];
+    MetricName::new(&used.principal.account, "AWS/Usage", "CallCount", &dimensions)
 }
 
 impl CallCounter {
     /// Publishes the counts, and whatever else `minute` collects, to the control nodes each minute.
-    pub fn start(platform: &Platform, control: Vec<NodeName>, minute: Arc<Minute>, next: Arc<dyn Usage>) -> Self {
-        publish(MetricSender::new(platform.transport.clone(), control), platform.clock.clone(), minute.clone());
-        CallCounter { next, minute, counters: RwLock::default() }
+    pub fn start(platform: &Platform, settings: &Settings, minute: Arc<Minute>, next: Arc<dyn Usage>) -> Self {
+        let sender = MetricSender::new(platform.transport.clone(), settings.control_nodes());
+        publish(sender, platform.clock.clone(), minute.clone());
+        CallCounter { next, minute, first_account: settings.common.account.clone(), counters: RwLock::default() }
     }
 
-    fn counter(&self, used: &Used<'_>) -> Arc<Counter> {
-        let (key, account) = ((used.service, used.operation), &used.principal.account);
-        if let Some(existing) = self.counters.read().get(&key).and_then(|by_account| by_account.get(account)) {
-            return existing.clone();
+    fn count(&self, used: &Used<'_>) {
+        if used.principal.account != self.first_account {
+            return self.minute.add(metric(used), Unit::NONE, 1.0);
         }
-        let new = || {
-            let name = NAMES.iter().find(|(service, _)| *service == used.service);
-            let service = name.map_or_else(|| used.service.to_uppercase(), |(_, name)| (*name).to_owned());
-            let dimensions = [("Type", "API"), ("Resource", used.operation), ("Service", &service), ("Class", "None")];
-            self.minute.counter(MetricName::new(account, "AWS/Usage", "CallCount", &dimensions))
-        };
-        self.counters.write().entry(key).or_default().entry(account.clone()).or_insert_with(new).clone()
+        let key = (used.service, used.operation);
+        if let Some(existing) = self.counters.read().get(&key) {
+            return existing.add();
+        }
+        self.counters.write().entry(key).or_insert_with(|| self.minute.counter(metric(used))).add();
     }
 }
 
@@ -56,7 +61,7 @@ impl Usage for CallCounter {
     fn used(&self, used: &Used<'_>) {
         // Data-plane calls are not counted, because tables have metrics of their own.
         if used.plane == Plane::Control {
-            self.counter(used).add();
+            self.count(used);
         }
         self.next.used(used);
     }

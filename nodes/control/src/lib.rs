@@ -1,7 +1,6 @@
 //! `control-node`: the region's front door and the control plane.
 //! Its whole code: the binary, and the ones that tests build of it, only call [`main`].
 
-mod account_deletion;
 mod blobs;
 mod calls;
 mod dax;
@@ -17,6 +16,7 @@ mod join;
 mod members;
 mod node;
 mod objects;
+mod readiness;
 mod relayed;
 mod scaling_groups;
 mod service_roles;

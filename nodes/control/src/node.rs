@@ -70,7 +70,7 @@ impl Node {
         let stores = Stores::open(settings, &network, &clock, pages, &health).await?;
         let identities = Identities::start(settings, &network, &stores, &clock, pages).await?;
         let base = Base::start(settings, &network, &stores, &identities, &clock).await?;
-        serving::serve_admin(settings, &base.platform, pages);
+        serving::serve_admin(&base.platform, pages);
         serving::serve_hosts(settings, &base.platform, &stores, &identities);
         let parts = NodeParts {
             tables: base.tables.clone(),

@@ -95,6 +95,8 @@ pub fn start(
     platform.mount(dynamodb::streams_service(), &node.tables);
     platform.mount(breakwater_iam::service(), &node.iam);
     platform.mount(breakwater_sts::service(), &node.iam);
+    platform.clean_accounts_with(breakwater_dynamodb_management::TableCleanup);
+    platform.clean_accounts_with(breakwater_iam::IamCleanup(platform.clock.clone()));
 
     let keys = breakwater_kms::start(platform, common.zone.clone());
     start_table_tasks(platform, settings, &node.tables, &keys);
@@ -164,7 +166,7 @@ pub fn start(
         digests: settings.trail_digests_every,
         stragglers: settings.trail_stragglers,
     };
-    breakwater_cloudtrail::start(platform, node.audit, periods, Arc::new(Buckets(s3)));
+    breakwater_cloudtrail::start(platform, node.audit, node.iam.mirror.clone(), periods, Arc::new(Buckets(s3)));
 
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { clock: platform.clock.clone(), kinds });

@@ -6,7 +6,7 @@ use breakwater_iam::credentials;
 use breakwater_meta::{Entry, Mirror, records};
 use breakwater_signatures::{KEY_PARTS, KeySet, KeysAsked, KeysPart, KeysTold, SESSIONS_PART, SecretKey, part_of};
 use breakwater_transport::{Handler, Inbound, Refusal};
-use breakwater_types::{Region, SharedClock, stable_hash};
+use breakwater_types::{NodeKind, Region, SharedClock, stable_hash};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -188,6 +188,19 @@ impl Handler for KeysHandler {
                 }
             }
         })
+    }
+}
+
+/// Data nodes request signing keys, and control nodes wait for this front door to have an account's access keys.
+pub struct KeysRouter {
+    pub for_data_nodes: Arc<dyn Handler>,
+    pub for_control_nodes: Arc<dyn Handler>,
+}
+
+impl Handler for KeysRouter {
+    fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+        let handler = if call.from.kind == NodeKind::Control { &self.for_control_nodes } else { &self.for_data_nodes };
+        handler.clone().handle(call)
     }
 }
 

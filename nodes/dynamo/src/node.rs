@@ -6,6 +6,7 @@ use crate::relay::ToControlNodes;
 use crate::settings::Settings;
 use crate::usage;
 use anyhow::{Context, Result};
+use breakwater_accounts_contract::{AccountFence, SyncHandler};
 use breakwater_audit::{DataEvents, Spool, SpoolMetrics, trails};
 use breakwater_consensus::{FirstId, GroupMetrics, Groups, Member, Place, discard_damaged, is_rebuilding};
 use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, work_without_me};
@@ -23,7 +24,7 @@ use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
 use breakwater_topology::api_faults;
-use breakwater_transport::Transport;
+use breakwater_transport::{Kind, Transport};
 use breakwater_types::{Formats, NodeKind, NodeName, Scope, SharedClock};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -210,6 +211,10 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         move |arn| tables.tags_of(arn)
     });
     let usages = Usages::new(guard.clone());
+    let fence = AccountFence::new(guard.clone(), identities.clone());
+    let region = common.region.clone();
+    let sync = SyncHandler { fence: fence.clone(), credentials: keys.clone(), region, clock: clock.clone() };
+    transport.register(Kind::Keys, &[NodeKind::Control], Arc::new(sync));
     let record = NodeRecord {
         name: common.name.clone(),
         kind: NodeKind::Dynamo,
@@ -282,7 +287,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         registry.register_collector(Box::new(GuardMetrics(guard.clone())));
         registry.register_collector(Box::new(SpoolMetrics(spool.clone())));
         built = Some(
-            FrontBuilder::new((*scope).clone(), keys, guard, spool, clock, registry)
+            FrontBuilder::new((*scope).clone(), keys, fence, spool, clock, registry)
                 .ready(move || ready.is_ready())
                 .usage(usages)
                 .faults(faults)

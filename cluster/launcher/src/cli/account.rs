@@ -21,6 +21,13 @@ pub enum Account {
         #[arg(long)]
         temporary: bool,
     },
+    /// Deletes all resources and data of an account, servers and instances included.
+    ///
+    /// The account retains the user administrator with its access keys, and the root user's credentials.
+    Reset {
+        /// The 12-digit account ID, or the name of its AWS profile. The default is the region's first account.
+        account: Option<String>,
+    },
     /// Deletes an account, all its resources, and its AWS profile.
     Delete {
         /// The 12-digit account ID, or the name of its AWS profile.
@@ -59,6 +66,11 @@ impl Account {
                     return Ok(print(&profile)?);
                 }
                 say(&format!("Created account {account} with the user administrator.\n\n  AWS profile    {profile}"));
+            }
+            Account::Reset { account } => {
+                let account = region.account_named(account.as_deref().unwrap_or(&region.settings.name))?;
+                region.empty_account("/accounts/reset", &account)?;
+                say(&format!("Reset account {account}: it has no resources, and the user administrator can use it."));
             }
             Account::Delete { account } => {
                 let account = region.delete_account(&account)?;

@@ -2,13 +2,15 @@
 //! independently, on one thread at a time. Each step is one atomic write.
 
 use crate::block::{self, Points};
-use crate::layout::{DAY_S, NAME, RECENT, SECONDS, SECONDS_S, SHARDS, SOURCE, TIERS, Tier, hour};
+use crate::epochs::take_epoch;
+use crate::layout::{DAY_S, NAME, RECENT, SECONDS, SECONDS_S, SHARDS, SOURCE, TIERS, Tier, account_of_name, hour};
 use crate::machine::{NameRecord, RawValue, Summary, corrupt, of_kind};
 use crate::read::{StateLocation, view};
 use breakwater_consensus::KeyPrefix;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_metrics::SeriesId;
 use breakwater_storage::{Batch, Direction, KeyRange, SnapshotView, StorageError};
+use breakwater_types::AccountId;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -218,6 +220,40 @@ impl Compactor<'_> {
         Ok(false)
     }
 
+    /// Removes the names and blocks of the series whose epoch has ended. Such a series gets no more values, and a full run
+    /// has just moved its raw values into blocks.
+    pub(crate) fn remove_series(&self, has_ended: &dyn Fn(&AccountId, u64) -> bool) -> Result<(), StorageError> {
+        let (view, prefix) = view(self.location)?;
+        let mut ended = Vec::new();
+        for found in view.scan(of_kind(&prefix, NAME), Direction::Forward)? {
+            let (key, value) = found?;
+            let mut name: NameRecord = from_stored(&value).map_err(corrupt)?;
+            let account = account_of_name(&prefix, &key).ok_or_else(|| corrupt("a name's key"))?;
+            if has_ended(&account, take_epoch(&mut name.dimensions)) {
+                ended.push(key);
+            }
+        }
+        let buckets: Vec<(u8, u32)> = self.summary.read().totals.keys().copied().collect();
+        for names in ended.chunks(STEP) {
+            let mut step = Step { view: &*view, prefix, batch: Batch::new(), grown: BTreeMap::new() };
+            for name in names {
+                let id: &SeriesId = name.last_chunk().ok_or_else(|| corrupt("a name's key"))?;
+                for tier in TIERS {
+                    for (_, bucket) in buckets.iter().filter(|(kind, _)| *kind == tier.kind) {
+                        let key = prefix.key(&tier.key(*bucket, id));
+                        let Some(block) = view.get(&key)? else { continue };
+                        *step.grown.entry((tier.kind, *bucket)).or_default() -= block.len() as i64;
+                        step.batch.delete(key);
+                    }
+                }
+                step.batch.delete(name.clone());
+                self.summary.write().series.remove(id);
+            }
+            self.commit(step, None)?;
+        }
+        Ok(())
+    }
+
     fn expire_seconds(&self, unix_s: i64) -> Result<(), StorageError> {
         let before = hour(unix_s - SECONDS_S);
         let prefix = self.location.prefix();
@@ -331,6 +367,20 @@ mod tests {
             let points = self.read(name, 0, 1_000 * DAY_S, false);
             points.iter().map(|point| (point.unix_s, point.stats.count, point.stats.sum)).collect()
         }
+    }
+
+    #[test]
+    fn the_series_of_an_ended_epoch_are_removed_with_their_blocks() {
+        let (replica, start) = (Replica::new(), 100 * DAY_S);
+        replica.apply(1, "a", &[(start, 1.0)]);
+        replica.compactor().run(start + 100, true, u64::MAX).unwrap();
+        replica.compactor().remove_series(&|_, epoch| epoch != 0).unwrap();
+        assert_eq!(replica.points("a"), [(start, 1.0, 1.0)]);
+
+        replica.compactor().remove_series(&|account, epoch| *account == metric("a").account && epoch == 0).unwrap();
+        assert_eq!(replica.points("a"), []);
+        let summary = replica.machine.summary.read();
+        assert!(summary.series.is_empty() && summary.totals.is_empty());
     }
 
     #[test]

@@ -103,6 +103,11 @@ pub(crate) fn names_prefix(account: &AccountId, namespace: Option<&str>) -> Vec<
     key
 }
 
+pub(crate) fn account_of_name(prefix: &KeyPrefix, key: &[u8]) -> Option<AccountId> {
+    let account = key.get(prefix.as_bytes().len() + 1..)?.first_chunk::<12>()?;
+    AccountId::new(std::str::from_utf8(account).ok()?).ok()
+}
+
 pub(crate) fn name_key(metric: &MetricName, id: &SeriesId) -> Vec<u8> {
     let mut key = names_prefix(&metric.account, Some(&metric.namespace));
     key.extend_from_slice(metric.name.as_bytes());

@@ -14,6 +14,7 @@
 
 mod block;
 mod compaction;
+mod epochs;
 mod layout;
 mod machine;
 mod names;

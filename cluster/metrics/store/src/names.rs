@@ -1,5 +1,6 @@
 //! Lists the names of series.
 
+use crate::epochs::take_epoch;
 use crate::layout::names_prefix;
 use crate::machine::{NameRecord, corrupt};
 use crate::read::{StateLocation, view};
@@ -18,10 +19,10 @@ pub struct NamePage {
     pub next: Option<Vec<u8>>,
 }
 
-/// Returns up to `limit` names that pass `accepts`, starting after the page token `after`. This call blocks.
+/// Returns up to `limit` names of an account's epoch that pass `accepts`, starting after the page token `after`. This call blocks.
 pub(crate) fn list(
     location: &dyn StateLocation,
-    account: &AccountId,
+    (account, epoch): (&AccountId, u64),
     namespace: Option<&str>,
     after: Option<&[u8]>,
     limit: usize,
@@ -45,8 +46,8 @@ pub(crate) fn list(
     for found in view.scan(KeyRange::new(first, end), Direction::Forward)?.take(SCAN_MAX) {
         let (key, value) = found?;
         let rest = key.get(of_account.len()..).ok_or_else(|| corrupt("a name's key"))?;
-        let metric = read(account, rest, &value).ok_or_else(|| corrupt("a name"))?;
-        if !accepts(&metric) {
+        let mut metric = read(account, rest, &value).ok_or_else(|| corrupt("a name"))?;
+        if take_epoch(&mut metric.dimensions) != epoch || !accepts(&metric) {
             continue;
         }
         if page.names.len() == limit {

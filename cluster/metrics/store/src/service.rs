@@ -1,12 +1,14 @@
 //! The service of the metrics group: accepts batches from all nodes, and serves queries from the local replica.
 
 use crate::compaction::Compactor;
+use crate::epochs::{Epochs, add_epoch};
 use crate::layout::TIERS;
 use crate::machine::{BatchRecord, Command, MetricsMachine, Packed, RawValue, Summary, corrupt};
 use crate::names::{self, NamePage};
 use crate::read::{self, Point, Range};
 use breakwater_build::boxed;
 use breakwater_consensus::{Group, Groups, ProposeError, ReadError, StartError};
+use breakwater_meta::Mirror;
 use breakwater_meta::records::to_stored;
 use breakwater_metrics::{DataBatch, MetricName, Reply, SeriesId, from_message, to_message};
 use breakwater_storage::StorageError;
@@ -37,15 +39,21 @@ pub struct MetricsService {
     group: OnceLock<(Arc<Group>, Arc<RwLock<Summary>>)>,
     proposals: Semaphore,
     clock: SharedClock,
+    epochs: Epochs,
 }
 
 impl MetricsService {
     /// Registers the handler for batches. It rejects them until [`MetricsService::start_group`] is called.
     pub fn start(transport: &Transport, clock: SharedClock) -> Arc<Self> {
-        let service =
-            Arc::new(MetricsService { group: OnceLock::new(), proposals: Semaphore::new(PROPOSALS_MAX), clock });
+        let proposals = Semaphore::new(PROPOSALS_MAX);
+        let service = Arc::new(MetricsService { group: OnceLock::new(), proposals, clock, epochs: Epochs::default() });
         transport.register(Kind::Metrics, &NodeKind::ALL, service.clone());
         service
+    }
+
+    /// Takes the epochs of accounts from a mirror of IAM's records. Call it before [`MetricsService::start_group`].
+    pub fn follow_accounts(&self, identities: Arc<Mirror>) {
+        self.epochs.0.get_or_init(|| identities);
     }
 
     #[boxed]
@@ -73,6 +81,13 @@ impl MetricsService {
         self.group().ok_or_else(|| corrupt("the metrics group has not started on this node"))
     }
 
+    /// Returns the id that a metric's values have had since the last reset of its account.
+    pub fn series_id(&self, metric: &MetricName) -> SeriesId {
+        let mut stored = metric.clone();
+        add_epoch(&mut stored, self.epochs.current(&metric.account));
+        stored.id()
+    }
+
     /// Returns the points of each series, sorted by time. This call blocks.
     pub fn read(&self, series: &[SeriesId], range: Range) -> Result<Vec<Vec<Point>>, StorageError> {
         read::read(&**self.replica()?, series, range)
@@ -87,11 +102,11 @@ impl MetricsService {
         limit: usize,
         accepts: &dyn Fn(&MetricName) -> bool,
     ) -> Result<NamePage, StorageError> {
-        names::list(&**self.replica()?, account, namespace, after, limit, accepts)
+        names::list(&**self.replica()?, (account, self.epochs.current(account)), namespace, after, limit, accepts)
     }
 
     /// [`Reply::Stored`] means that a quorum has the batch. Sending the same batch again is safe.
-    async fn store_batch(&self, batch: DataBatch) -> Reply {
+    async fn store_batch(&self, mut batch: DataBatch) -> Reply {
         let Some((group, summary)) = self.group.get() else {
             return Reply::Busy("the metrics group has not started on this node".to_owned());
         };
@@ -104,6 +119,7 @@ impl MetricsService {
             Err(ReadError::NotConfirmed(reason) | ReadError::Stopped(reason)) => return Reply::Busy(reason),
         };
         let day = TIERS[0].bucket(self.clock.unix_ms().div_euclid(1_000));
+        batch.data.retain_mut(|datum| self.epochs.admit(datum));
         let Some(record) = to_record(batch, day, &summary.read()) else { return Reply::Full };
         let command = match to_stored(&Command::Store(record)) {
             Ok(command) => command,
@@ -122,7 +138,12 @@ impl MetricsService {
     pub async fn compact(&self, is_full: bool, bytes_max: u64) -> Result<(), StorageError> {
         let Some((group, summary)) = self.group.get().cloned() else { return Ok(()) };
         let unix_s = self.clock.unix_ms().div_euclid(1_000);
-        let compact = move || Compactor { location: &*group, summary: &summary }.run(unix_s, is_full, bytes_max);
+        let epochs = self.epochs.clone();
+        let compact = move || {
+            let compactor = Compactor { location: &*group, summary: &summary };
+            compactor.run(unix_s, is_full, bytes_max)?;
+            if is_full { compactor.remove_series(&|account, epoch| epochs.has_ended(account, epoch)) } else { Ok(()) }
+        };
         tokio::task::spawn_blocking(compact).await.unwrap_or_else(|e| Err(corrupt(e.to_string())))
     }
 

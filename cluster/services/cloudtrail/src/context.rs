@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use breakwater_audit::AuditService;
-use breakwater_meta::MetaClient;
+use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::Store;
 use breakwater_types::SharedClock;
 use breakwater_types::formats::{Formats, TRAILS};
@@ -13,6 +13,8 @@ pub struct Context {
     pub meta: MetaClient,
     /// What may be stored.
     pub formats: Arc<Formats>,
+    /// A mirror of IAM's records, which has the time when each account's event history begins.
+    pub identities: Arc<Mirror>,
 }
 
 /// A trail that is named, by its name or ARN, as policies know it.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const PATIENCE: Duration = Duration::from_secs(4);
 const PAGE: usize = 500;
 /// Under which blobs are S3's objects.
-const OBJECTS: &str = "s3/";
+pub(crate) const OBJECTS: &str = "s3/";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,5 +1,6 @@
 //! CloudTrail: what calls have left behind, to be looked up, and delivered as files to where trails want them.
 
+mod account_cleanup;
 mod check;
 mod context;
 pub mod delivery;

@@ -1,6 +1,7 @@
 //! LookupEvents.
 
 use super::{Context, errors};
+use breakwater_accounts_contract::records::Epoch;
 use breakwater_audit::{Attribute, Lookup, RETENTION_MS};
 use breakwater_aws::{Access, Arn, AwsError, Call, Event, Operation, Plane, audit};
 use serde::Deserialize;
@@ -119,7 +120,8 @@ impl Operation for LookupEvents {
             return Err(errors::max_results());
         }
         let now = ctx.clock.unix_ms();
-        let from_ms = request.start_time.map_or(0, ms).max(now - RETENTION_MS);
+        let (_, epoch) = Epoch::of(&ctx.identities, &call.principal.account);
+        let from_ms = request.start_time.map_or(0, ms).max(now - RETENTION_MS).max(epoch.history_from_unix_ms);
         // Clocks of other nodes may be ahead. Times are told in whole seconds: the last one is meant as a whole.
         let ahead = now + CLOCKS_AHEAD_MS;
         let to_ms = request.end_time.map_or(ahead, |end| ms(end).saturating_add(999).min(ahead));

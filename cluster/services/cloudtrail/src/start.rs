@@ -3,13 +3,22 @@
 use crate::delivery::{Buckets, DeliveryTask, Periods};
 use crate::{Context, SERVICE};
 use breakwater_audit::AuditService;
+use breakwater_meta::Mirror;
 use breakwater_resources::Platform;
 use std::sync::Arc;
 
-pub fn start(platform: &Platform, audit: Arc<AuditService>, periods: Periods, buckets: Arc<dyn Buckets>) {
+/// `identities` is a mirror of IAM's records.
+pub fn start(
+    platform: &Platform,
+    audit: Arc<AuditService>,
+    identities: Arc<Mirror>,
+    periods: Periods,
+    buckets: Arc<dyn Buckets>,
+) {
     let (meta, clock, formats) = (platform.meta.clone(), platform.clock.clone(), platform.formats.clone());
     let (blobs, region) = (platform.blobs.clone(), platform.region.clone());
-    let context = Arc::new(Context { audit, clock, meta, formats });
+    let context = Arc::new(Context { audit, clock, meta, formats, identities });
     platform.tasks.spawn(DeliveryTask { context: context.clone(), blobs, region, periods, buckets });
+    platform.clean_accounts_with(crate::account_cleanup::TrailCleanup(platform.blobs.clone()));
     platform.mount(&SERVICE, &context);
 }

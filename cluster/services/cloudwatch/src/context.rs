@@ -81,7 +81,7 @@ impl Reader {
     }
 
     pub fn read(&self, metrics: &[MetricName], range: Range) -> Result<Vec<Vec<Point>>, StorageError> {
-        let ids: Vec<_> = metrics.iter().map(MetricName::id).collect();
+        let ids: Vec<_> = metrics.iter().map(|metric| self.series.series_id(metric)).collect();
         if !range.by_second {
             return self.series.read(&ids, range);
         }

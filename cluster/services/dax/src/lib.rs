@@ -4,6 +4,7 @@
 //!
 //! Start reading at [`record`].
 
+mod account_cleanup;
 mod clusters;
 mod context;
 mod endpoints;

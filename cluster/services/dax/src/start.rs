@@ -30,6 +30,7 @@ pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
     platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.tasks.spawn(CacheTags(context.clone()));
     platform.vpcs.sources.lock().push(context.clone());
+    platform.clean_accounts_with(crate::account_cleanup::DaxCleanup(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }

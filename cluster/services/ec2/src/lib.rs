@@ -7,6 +7,7 @@
 //!
 //! Start reading at [`operation`].
 
+mod account_cleanup;
 mod admission;
 mod client_tokens;
 mod context;
@@ -87,6 +88,7 @@ pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> (Arc
     networks::start(&ctx);
     volumes::start(&ctx);
     snapshots::start(&ctx);
+    platform.clean_accounts_with(account_cleanup::Ec2Cleanup(ctx.clone()));
     platform.mount(&SERVICE, &ctx);
     (ctx.clone(), Arc::new(handler::NodeHandler(ctx)))
 }

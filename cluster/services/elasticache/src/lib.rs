@@ -6,6 +6,7 @@
 //! Start reading at [`record`]. Automatic failover is in [`tasks::reconcile`].
 
 mod access_strings;
+mod account_cleanup;
 mod admission;
 mod aliases;
 mod archive;

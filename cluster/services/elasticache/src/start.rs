@@ -33,6 +33,7 @@ pub fn start(platform: &Platform, published: Published, keys: Arc<Keys>) -> (Arc
     platform.tasks.spawn(EncryptCopies { context: context.clone(), copies: platform.mirror(COPIES) });
     platform.tasks.spawn(RetireGrants { context: context.clone(), checks: platform.mirror(GRANT_CHECKS) });
     platform.vpcs.sources.lock().push(context.clone());
+    platform.clean_accounts_with(crate::account_cleanup::CacheCleanup(context.clone()));
     platform.mount(&SERVICE, &context);
     (context.clone(), Arc::new(ArchiveHandler(context)))
 }

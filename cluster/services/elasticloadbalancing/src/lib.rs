@@ -7,6 +7,7 @@
 //!
 //! Start reading at [`records`].
 
+mod account_cleanup;
 mod actions;
 mod attributes;
 mod balancers;
@@ -108,6 +109,7 @@ pub fn start(
     platform.tasks.spawn(tasks::ReconcileTargets(ctx.clone()));
     platform.tasks.spawn(tasks::FinishDraining(ctx.clone()));
     platform.tasks.spawn(tasks::PublishHostCounts { ctx: ctx.clone(), batcher });
+    platform.clean_accounts_with(account_cleanup::NameCleanup);
     platform.mount(&SERVICE, &ctx);
     ctx
 }

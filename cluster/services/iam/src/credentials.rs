@@ -65,6 +65,13 @@ pub fn account_of(stored: &[u8]) -> Result<AccountId, String> {
     records::from_stored::<StoredKey>(stored).map(|stored| stored.account)
 }
 
+/// The account of a stored access key, and the ARN of its user.
+pub(crate) fn owner_of(stored: &[u8]) -> Result<(AccountId, String), String> {
+    let mut key: StoredKey = records::from_stored(stored)?;
+    zeroize::Zeroize::zeroize(&mut key.secret);
+    Ok((key.account, key.arn))
+}
+
 /// Puts the administrator and her key into the store at the first start; later it is the account's own affair what
 /// becomes of them. Gives the root user's password, which is put there when all nodes know of passwords.
 pub async fn load_first(
@@ -85,7 +92,7 @@ pub async fn load_first(
     Ok(first.root_password.map(|password| (account, Zeroizing::new(password))))
 }
 
-/// Makes an account with an administrator who is not its root, and with what puts its root's password there. False where
+/// Makes an account with an administrator who is not its root, and with further writes, as of its root's password. False where
 /// there was one already: it stays as it is.
 pub async fn make_account(
     meta: &MetaClient,
@@ -93,35 +100,27 @@ pub async fn make_account(
     account: &AccountId,
     access_key_id: &str,
     secret: &str,
-    root: Option<Op>,
+    more: impl IntoIterator<Item = Op>,
     deadline: Instant,
 ) -> Result<bool> {
     let arn = iam::arn(account, iam::Kind::User, "/", ADMINISTRATOR);
     let key = [PREFIX, access_key_id.as_bytes()].concat();
     let value = to_stored(access_key_id, secret, account, &arn, true).map_err(anyhow::Error::msg)?;
-    let user = administrator(access_key_id.to_owned(), clock.unix_s());
+    let access_key = iam::AccessKey { id: access_key_id.to_owned(), active: true, created_unix_s: clock.unix_s() };
+    let user = administrator(vec![access_key], clock.unix_s());
     let user_key = iam::key(account, iam::Kind::User, ADMINISTRATOR);
     let user_value = iam::write(&user).map_err(anyhow::Error::msg)?;
     // Once in an account's life: who deleted the administrator, or her key, doesn't get them back by a restart.
     let made = mark(account);
     let mut success = vec![Op::put(key, value), Op::put(user_key, user_value), Op::put(made.clone(), Vec::new())];
-    success.extend(root);
+    success.extend(more);
     let txn = Txn { compares: vec![Compare::Absent(made)], success, failure: vec![] };
     Ok(meta.txn(txn, deadline).await?.succeeded)
-}
-
-/// Whether a key of the control store is that of an access key, whose value says whose it is.
-pub fn is_access_key(key: &[u8]) -> bool {
-    key.starts_with(PREFIX) || key.starts_with(crate::secrets::INACTIVE)
 }
 
 /// The key that an account has for as long as it exists.
 pub fn mark(account: &AccountId) -> Vec<u8> {
     [MADE, account.as_str().as_bytes()].concat()
-}
-
-pub fn is_mark(key: &[u8]) -> bool {
-    key.starts_with(MADE)
 }
 
 /// All accounts, in order.
@@ -137,7 +136,7 @@ pub async fn accounts(meta: &MetaClient, deadline: Instant) -> Result<Vec<String
     }
 }
 
-const ADMINISTRATOR: &str = "administrator";
+pub(crate) const ADMINISTRATOR: &str = "administrator";
 /// Whether there is such an account.
 pub async fn is_account(meta: &MetaClient, account: &AccountId, deadline: Instant) -> Result<bool, MetaError> {
     let made = mark(account);
@@ -145,9 +144,9 @@ pub async fn is_account(meta: &MetaClient, account: &AccountId, deadline: Instan
 }
 
 /// Accounts that have got their administrator.
-const MADE: &[u8] = b"control/account-made/";
+pub(crate) const MADE: &[u8] = b"control/account-made/";
 
-fn administrator(access_key_id: String, now_unix_s: i64) -> iam::User {
+pub(crate) fn administrator(access_keys: Vec<iam::AccessKey>, now_unix_s: i64) -> iam::User {
     iam::User {
         name: ADMINISTRATOR.to_owned(),
         id: crate::unique_id("AIDA"),
@@ -160,7 +159,7 @@ fn administrator(access_key_id: String, now_unix_s: i64) -> iam::User {
         },
         boundary: None,
         tags: Default::default(),
-        access_keys: vec![iam::AccessKey { id: access_key_id, active: true, created_unix_s: now_unix_s }],
+        access_keys,
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod account;
+mod account_cleanup;
 pub mod accounts;
 mod attach;
 pub mod check;
@@ -37,6 +38,7 @@ mod usage;
 mod user_credentials;
 mod users;
 
+pub use account_cleanup::IamCleanup;
 pub use resource_types::DESCRIPTION;
 pub use shapes::{key_id, unique_id};
 pub use store::Context;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PREFIX: &str = "sql/";
+pub const PREFIX: &str = "sql/";
 const BLOB_TIMEOUT: Duration = Duration::from_secs(25);
 /// Shorter than the sql-node's timeout, so that it receives the reason for a failure.
 const KEY_TIMEOUT: Duration = Duration::from_secs(4);

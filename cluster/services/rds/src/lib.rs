@@ -5,6 +5,7 @@
 //!
 //! Start reading at [`instances`]. [`tasks::failover`] promotes standbys.
 
+mod account_cleanup;
 mod addresses;
 mod admission;
 mod api;

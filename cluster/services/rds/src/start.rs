@@ -63,6 +63,7 @@ pub fn start(
     platform.tasks.spawn(ExternalReplication(context.clone()));
     platform.route(route::PATH, Arc::new(PeerRoute(context.clone())));
     platform.vpcs.sources.lock().push(context.clone());
+    platform.clean_accounts_with(crate::account_cleanup::RdsCleanup(context.clone()));
     platform.mount(&SERVICE, &context);
     (context, handler)
 }

@@ -5,6 +5,7 @@
 //! access control lists, and `object_lock` retention and legal holds.
 
 mod account;
+mod account_cleanup;
 mod acl;
 mod admission;
 mod attributes;

@@ -26,6 +26,7 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Cont
     platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
     platform.tasks.spawn(PublishEvents(context.clone()));
+    platform.clean_accounts_with(crate::account_cleanup::S3Cleanup);
     platform.mount(&SERVICE, &context);
     platform.mount(control_service(), &context);
     context

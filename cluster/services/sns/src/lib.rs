@@ -6,6 +6,7 @@
 //!
 //! Start reading at [`record`], then [`tasks`].
 
+mod account_cleanup;
 mod admission;
 mod attributes;
 mod backlog;

@@ -49,6 +49,7 @@ pub fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Result
     platform.tasks.spawn(LoadSigningKey(context.clone()));
     platform.tasks.spawn(Deliver::new(context.clone(), sender, platform.tasks.leadership().clone()));
     platform.tasks.spawn(CollectGarbage(context.clone()));
+    platform.clean_accounts_with(crate::account_cleanup::SnsCleanup);
     platform.mount(&SERVICE, &context);
     let pages = Pages { ctx: context.clone(), region: platform.region.clone() };
     platform.route(PATH.trim_end_matches('/'), Arc::new(pages));

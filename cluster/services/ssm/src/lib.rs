@@ -4,6 +4,7 @@
 //! Each part has a folder with its records, operations and tasks. Start reading at [`commands`], on which most others
 //! build.
 
+mod account_cleanup;
 mod associations;
 mod automation;
 mod commands;

@@ -47,5 +47,6 @@ pub fn start(platform: &Arc<Platform>, parts: Parts) {
     associations::start(&ctx);
     windows::start(&ctx);
     sessions::start(&ctx);
+    platform.clean_accounts_with(crate::account_cleanup::SsmCleanup);
     platform.mount(&SERVICE, &ctx);
 }

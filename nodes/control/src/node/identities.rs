@@ -5,8 +5,9 @@ use super::network::Network;
 use super::stores::Stores;
 use crate::session_keys;
 use crate::settings::Settings;
-use crate::signing_keys::KeysHandler;
+use crate::signing_keys::{KeysHandler, KeysRouter};
 use anyhow::Result;
+use breakwater_accounts_contract::{AccountFence, SyncHandler};
 use breakwater_guard::{Guard, Usages};
 use breakwater_iam::last_use as usage;
 use breakwater_iam::passwords::root;
@@ -25,6 +26,8 @@ pub struct Identities {
     /// It has the mirror of IAM's records and the secrets of access keys.
     pub iam: Arc<iam::Context>,
     pub guard: Arc<Guard>,
+    /// The guard, behind the check for accounts that are being reset or deleted.
+    pub fence: Arc<AccountFence>,
     pub usages: Arc<Usages>,
 }
 
@@ -92,13 +95,17 @@ impl Identities {
             region: common.region.clone(),
             clock: clock.clone(),
         };
-        transport.register(Kind::Keys, &[NodeKind::Dynamo], Arc::new(handler));
 
         if let Some((account, password)) = root {
             tokio::spawn(root::load_first(meta.clone(), clock.clone(), format.clone(), account, password));
         }
         let guard =
             Guard::bounded(identities.clone(), common.region.as_str(), settings.callers.identities_stale_ms_max);
+        let fence = AccountFence::new(guard.clone(), identities.clone());
+        let region = common.region.clone();
+        let sync = SyncHandler { fence: fence.clone(), credentials: keys.clone(), region, clock: clock.clone() };
+        let router = KeysRouter { for_data_nodes: Arc::new(handler), for_control_nodes: Arc::new(sync) };
+        transport.register(Kind::Keys, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(router));
         let usages = Usages::new(guard.clone());
         transport.register(Kind::Usage, &[NodeKind::Dynamo], Arc::new(usage::UsageHandler(usages.clone())));
         tokio::spawn(usage::keep(usages.clone(), meta.clone(), format.clone(), settings.callers.uses_every));
@@ -110,6 +117,6 @@ impl Identities {
             formats: format.clone(),
             issuers: Arc::new(iam::issuers::Issuers::default()),
         });
-        Ok(Identities { iam, guard, usages })
+        Ok(Identities { iam, guard, fence, usages })
     }
 }

@@ -6,9 +6,10 @@ use super::network::Network;
 use super::platform::Base;
 use super::stores::Stores;
 use crate::calls::CallCounter;
+use crate::readiness::{self, Readiness};
 use crate::relayed::RelayedHandler;
 use crate::settings::Settings;
-use crate::{account_deletion, faults, instances};
+use crate::{faults, instances};
 use anyhow::{Context, Result};
 use breakwater_audit::{AuditMetrics, SpoolMetrics};
 use breakwater_blobs::BlobMetrics;
@@ -27,11 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-pub fn serve_admin(settings: &Settings, platform: &Platform, pages: &Pages) {
-    let Platform { meta, clock, formats, blobs, region, .. } = platform;
-    breakwater_iam::accounts::serve(pages, meta, clock, formats);
+pub fn serve_admin(platform: &Platform, pages: &Pages) {
+    let Platform { meta, formats, blobs, region, .. } = platform;
     breakwater_iam::root_user::reset::serve(pages, platform);
-    account_deletion::serve(pages, meta, &settings.common.account);
     instances::serve(pages, meta, formats, region);
     breakwater_cloudtrail::exports::serve(pages, blobs);
 }
@@ -79,6 +78,21 @@ pub async fn open_front(
     let console_keys = console::keys(&platform.meta, Instant::now() + START_TIMEOUT).await?;
     let tables = base.tables.clone();
     let partitions = Box::new(move |arn: &str| breakwater_dynamodb_management::splitting::describe_table(&tables, arn));
+    let parts = breakwater_accounts::Parts {
+        first_account: common.account.clone(),
+        identities: identities.iam.mirror.clone(),
+        fault_controller: base.controller.clone(),
+    };
+    let accounts = breakwater_accounts::start(platform, parts);
+    breakwater_accounts::serve_admin(&accounts, pages);
+    let parts = breakwater_region_api::Parts {
+        first_account: common.account.clone(),
+        controller: base.controller.clone(),
+        topology: observer.clone(),
+        accounts: Arc::new(breakwater_accounts::RegionAccounts(accounts)),
+        services: crate::all_services(),
+    };
+    let region_api = breakwater_region_api::start(platform, parts);
     let map = console::Map { observer, first_account: common.account.clone() };
     let console =
         Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions, map);
@@ -92,7 +106,7 @@ pub async fn open_front(
     let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
     let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
     base.controller.serve(pages);
-    let api_faults = faults::api::serve(platform, pages);
+    let api_faults = faults::api::serve(platform, &region_api, pages);
     let mut built = None;
     pages.register(|registry| {
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
@@ -101,7 +115,9 @@ pub async fn open_front(
             .ready(move || ready.is_ready())
             .faults(api_faults)
             .web(web)
-            .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), minute, identities.usages.clone())))
+            .usage(Arc::new(CallCounter::start(platform, settings, minute, identities.usages.clone())))
+            .route(readiness::READY_PATH, Readiness::route(&common.run_dir, pages))
+            .route(readiness::LOCALSTACK_PREFIX, Readiness::route(&common.run_dir, pages))
             .route(console::PATH, console.route());
         built = Some(builder.mount_all(std::mem::take(&mut *platform.mounts.lock())).build());
     });

@@ -6,6 +6,7 @@
 //!
 //! Start reading at `operations`.
 
+mod account_cleanup;
 pub mod backups;
 pub mod balancing;
 mod confirmations;
@@ -17,6 +18,7 @@ mod states;
 pub mod throttling;
 pub mod transfers;
 
+pub use account_cleanup::TableCleanup;
 pub use operations::service;
 pub use resource_types::DESCRIPTION;
 pub use states::reconcile;

@@ -21,12 +21,12 @@ use breakwater_aws::AwsError;
 use breakwater_types::AccountId;
 
 /// Where an account's alias stands.
-fn key(account: &AccountId) -> Vec<u8> {
+pub(crate) fn key(account: &AccountId) -> Vec<u8> {
     format!("iam/aws/{account}/alias").into_bytes()
 }
 
 /// Whose an alias is: there is but one of that name in the region.
-fn owner_key(alias: &str) -> Vec<u8> {
+pub(crate) fn owner_key(alias: &str) -> Vec<u8> {
     format!("iam/alias/{alias}").into_bytes()
 }
 

@@ -64,6 +64,10 @@ impl Place {
         Place { key: format!("control/guesses/unknown/{:02x}{:02x}", digest[0], digest[1]).into_bytes(), of }
     }
 
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
     /// Goes with the user: nobody counts her attempts any more.
     pub fn remove(&self) -> Op {
         Op::Delete { key: self.key.clone() }

@@ -30,7 +30,7 @@ impl RootUser {
     }
 }
 
-fn key(account: &AccountId) -> Vec<u8> {
+pub(crate) fn key(account: &AccountId) -> Vec<u8> {
     format!("control/root-user/{account}").into_bytes()
 }
 

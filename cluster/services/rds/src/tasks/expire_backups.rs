@@ -85,29 +85,38 @@ fn first_needed_segment<'i>(inventory: &'i Inventory, database: &str) -> Option<
     starts.into_iter().min().flatten()
 }
 
+/// Returns the ids of the backups, and of the databases' WAL archives, that restores and copies are using now.
+pub fn ids_in_use(
+    databases: impl IntoIterator<Item = Versioned<DatabaseRecord>>,
+    backups: impl IntoIterator<Item = Versioned<BackupRecord>>,
+) -> BTreeSet<String> {
+    let mut ids = BTreeSet::new();
+    for Versioned { record, .. } in databases {
+        let is_restoring = is_creating(&record) && !record.restore_failed && !record.is_deleted;
+        if let Some(restore) = record.restore.filter(|_| is_restoring) {
+            ids.insert(restore.backup);
+            ids.extend(restore.log.map(|log| log.database));
+        }
+    }
+    for Versioned { record, .. } in backups {
+        if record.state != BackupState::Requested {
+            continue;
+        }
+        if let Some(restore) = record.as_of {
+            ids.extend([restore.backup, record.database]);
+        }
+        if let Some(source) = record.copy_of {
+            ids.extend([source, record.id]);
+        }
+    }
+    ids
+}
+
 impl ExpireBackups {
-    /// Returns the ids of the backups, and of the databases' WAL archives, that restores and copies are using now.
     async fn in_use(&self, pass: &Pass) -> Result<BTreeSet<String>, TaskError> {
-        let mut ids = BTreeSet::new();
-        for Versioned { record, .. } in by_id::<DatabaseRecord>(&self.0, pass, PREFIX).await?.into_values() {
-            let is_restoring = is_creating(&record) && !record.restore_failed && !record.is_deleted;
-            if let Some(restore) = record.restore.filter(|_| is_restoring) {
-                ids.insert(restore.backup);
-                ids.extend(restore.log.map(|log| log.database));
-            }
-        }
-        for Versioned { record, .. } in by_id::<BackupRecord>(&self.0, pass, BACKUPS).await?.into_values() {
-            if record.state != BackupState::Requested {
-                continue;
-            }
-            if let Some(restore) = record.as_of {
-                ids.extend([restore.backup, record.database]);
-            }
-            if let Some(source) = record.copy_of {
-                ids.extend([source, record.id]);
-            }
-        }
-        Ok(ids)
+        let databases = by_id(&self.0, pass, PREFIX).await?;
+        let backups = by_id(&self.0, pass, BACKUPS).await?;
+        Ok(ids_in_use(databases.into_values(), backups.into_values()))
     }
 
     async fn expire_records(&self, pass: &Pass, inventory: &Inventory) -> Result<(), TaskError> {

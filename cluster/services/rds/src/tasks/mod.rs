@@ -11,7 +11,7 @@ mod orphans;
 mod schedule_backups;
 
 pub use copy_backups::CopyBackups;
-pub use expire_backups::ExpireBackups;
+pub use expire_backups::{ExpireBackups, ids_in_use};
 pub use external_replication::ExternalReplication;
 pub use failover::Failover;
 pub use key_access::KeyAccess;

@@ -8,7 +8,7 @@ mod event;
 mod operations;
 mod task;
 
-pub use event::EventType;
+pub use event::{EventType, QueuedEvent};
 pub use operations::{GetBucketNotificationConfiguration, PutBucketNotificationConfiguration};
 pub use task::PublishEvents;
 
@@ -18,9 +18,9 @@ use breakwater_aws::{Authorizer, Identity};
 use breakwater_meta::Mirror;
 use breakwater_resources::Platform;
 use configuration::Configuration;
-use event::{ObjectEvent, QueuedEvent};
+use event::ObjectEvent;
 
-const QUEUES: &str = "s3/events/";
+pub const QUEUES: &str = "s3/events/";
 const SERVICE_PRINCIPAL: &str = "s3.amazonaws.com";
 /// Past these numbers of queued events, changes that would add one are refused.
 const BUCKET_EVENTS_MAX: usize = 10_000;
