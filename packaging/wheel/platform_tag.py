@@ -8,9 +8,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from elftools.elf.dynamic import DynamicSection
 from elftools.elf.elffile import ELFFile
-from elftools.elf.gnuversions import GNUVerNeedSection
 
 Version = tuple[int, ...]
 
@@ -61,18 +59,17 @@ def glibc_for_symbol_version(name: str) -> Version | None:
 
 
 def needed_glibc(name: str, elf: ELFFile) -> Version:
+    for section in elf.iter_sections("SHT_DYNAMIC"):
+        for library in (tag.needed for tag in section.iter_tags("DT_NEEDED")):
+            if library not in SYSTEM_LIBRARIES:
+                raise NotPortable(f"{name} needs {library}, which not every Linux system has")
     needed = GLIBC_MIN
-    for section in elf.iter_sections():
-        if isinstance(section, DynamicSection):
-            for library in (tag.needed for tag in section.iter_tags("DT_NEEDED")):
-                if library not in SYSTEM_LIBRARIES:
-                    raise NotPortable(f"{name} needs {library}, which not every Linux system has")
-        elif isinstance(section, GNUVerNeedSection):
-            for version in (entry.name for _, entries in section.iter_versions() for entry in entries):
-                glibc = glibc_for_symbol_version(version)
-                if glibc is None or glibc > GLIBC_MAX:
-                    raise NotPortable(f"{name} needs {version}, which Ubuntu 22.04 lacks: build there, or on Debian 12")
-                needed = max(needed, glibc)
+    for section in elf.iter_sections("SHT_GNU_verneed"):
+        for version in (entry.name for _, entries in section.iter_versions() for entry in entries):
+            glibc = glibc_for_symbol_version(version)
+            if glibc is None or glibc > GLIBC_MAX:
+                raise NotPortable(f"{name} needs {version}, which Ubuntu 22.04 lacks: build there, or on Debian 12")
+            needed = max(needed, glibc)
     return needed
 
 
