@@ -91,7 +91,7 @@ async fn empty(ctx: &Arc<Context>, request: AccountRequest, phase: Phase) -> Res
         (AccountState::Deleted, true) | (AccountState::Active, false) => Value::Null,
         (AccountState::Resetting | AccountState::Deleting, _) if start.is_some() => json!([1]),
         (AccountState::Resetting | AccountState::Deleting, _) => {
-            return Err(conflict(format!("The account {account} isn't empty yet. The work goes on.")));
+            return Err(conflict(format!("The account {account} isn't empty yet, and the work goes on.")));
         }
         (AccountState::Deleted, false) => return Err(conflict(format!("The account {account} was deleted."))),
         (AccountState::Active, true) => {
@@ -129,15 +129,21 @@ async fn respond(ctx: &Arc<Context>, action: &str, body: &[u8]) -> Result<Value,
     }
 }
 
+/// The command prints this after its own name, so it isn't a sentence.
+fn reason(error: &AwsError) -> String {
+    let mut reason = error.cause.as_deref().unwrap_or(&error.message).trim_end_matches('.').to_owned();
+    if let Some(first) = reason.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    reason
+}
+
 pub fn serve_admin(ctx: &Arc<Context>, pages: &Pages) {
     for action in ["/accounts/create", "/accounts/list", "/accounts/reset", "/accounts/delete", "/accounts/mentions"] {
         let ctx = ctx.clone();
         pages.action(action, move |body| {
             let ctx = ctx.clone();
-            async move {
-                let response = respond(&ctx, action, &body).await;
-                response.map_err(|error| error.cause.as_deref().unwrap_or(&error.message).to_owned())
-            }
+            async move { respond(&ctx, action, &body).await.map_err(|error| reason(&error)) }
         });
     }
 }
