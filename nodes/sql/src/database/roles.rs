@@ -14,9 +14,15 @@ CREATE ROLE rds_superuser NOLOGIN;
 CREATE ROLE rds_replication NOLOGIN;
 CREATE ROLE rds_password NOLOGIN;
 CREATE ROLE rds_iam NOLOGIN;
-GRANT pg_monitor, pg_signal_backend, pg_checkpoint TO rds_superuser WITH ADMIN OPTION;
+GRANT pg_monitor, pg_signal_backend TO rds_superuser WITH ADMIN OPTION;
 GRANT rds_replication, rds_password TO rds_superuser WITH ADMIN OPTION;
-GRANT SET ON PARAMETER session_replication_role, log_min_duration_statement TO rds_superuser;
+DO $$ BEGIN
+  -- Version 14, which Ubuntu 22.04 has, lacks this role and can't parse the second statement.
+  IF current_setting('server_version_num')::int >= 150000 THEN
+    GRANT pg_checkpoint TO rds_superuser WITH ADMIN OPTION;
+    EXECUTE 'GRANT SET ON PARAMETER session_replication_role, log_min_duration_statement TO rds_superuser';
+  END IF;
+END $$;
 ";
 
 /// Identifies a password that was set through the API: by its database, and by its salt, which is no secret.

@@ -1,0 +1,39 @@
+"""RDS with the PostgreSQL of Ubuntu 22.04, which is older than Debian 12's."""
+
+import pathlib
+import shutil
+import subprocess
+import tempfile
+
+import psycopg
+import pytest
+from databases import PASSWORD, create, describe
+from ec2_lab import long_only
+from own_region import OwnRegion
+
+
+@pytest.fixture
+def region():
+    if not shutil.which("micromamba"):
+        pytest.skip("micromamba is not installed, so conda-forge's PostgreSQL 14 is unavailable")
+    with tempfile.TemporaryDirectory() as versions:
+        # Under root, servers run as the user postgres.
+        pathlib.Path(versions).chmod(0o755)
+        install = ["micromamba", "create", "--yes", "--quiet", "--prefix", f"{versions}/14", "--override-channels"]
+        subprocess.run([*install, "--channel", "conda-forge", "postgresql=14"], check=True)
+        region = OwnRegion()
+        try:
+            region.up("--set", f"postgresql={versions}")
+            yield region
+        finally:
+            region.remove()
+
+
+@long_only
+def test_version_14_gets_a_master_user(region):
+    assert "PostgreSQL 14." in region.run("doctor", "--require", "postgresql")
+    rds = region.client("rds")
+    endpoint = describe(rds, create(rds, MultiAZ=True))["Endpoint"]
+    with psycopg.connect(host=endpoint["Address"], port=endpoint["Port"], user="app", password=PASSWORD, dbname="shop") as client:
+        query = "SELECT left(current_setting('server_version'), 3), pg_has_role('pg_monitor', 'USAGE')"
+        assert client.execute(query).fetchone() == ("14.", True)
