@@ -11,6 +11,8 @@ use std::process::ExitCode;
 
 /// The servers' configuration has `recovery_init_sync_method` and `track_wal_io_timing`.
 const VERSION_MIN: &str = "14";
+/// The query of [`crate::metrics`] reads columns of `pg_stat_bgwriter` that this version has removed.
+const NO_METRICS_FROM: &str = "17";
 
 pub fn run_step() -> ExitCode {
     let settings = Settings::read(&mut Source::from_process());
@@ -21,12 +23,14 @@ fn postgresql(root: &Path) -> Report {
     let mut report = Report::new(Feature::Postgresql);
     let installed = Installed::new(root.to_owned()).scan();
     for (version, programs) in &installed {
-        let limitation = match version.split('.').next() {
-            _ if is_older(version, VERSION_MIN) => ", which is too old".to_owned(),
-            Some(rdsutils::VERSION) => String::new(),
-            _ => format!(", whose master user has fewer rights than with version {}", rdsutils::VERSION),
+        let limitation = match (defect(version, programs.bin()), version.split('.').next()) {
+            (Some(defect), _) => format!(", which {defect}"),
+            (None, Some(rdsutils::VERSION)) => String::new(),
+            (None, _) => format!(", whose master user has fewer rights than with version {}", rdsutils::VERSION),
         };
-        report.notes.push(format!("PostgreSQL {version} in {}{limitation}", programs.bin().display()));
+        let metrics =
+            if is_older(version, NO_METRICS_FROM) { "" } else { ", and whose statistics aren't in CloudWatch" };
+        report.notes.push(format!("PostgreSQL {version} in {}{limitation}{metrics}", programs.bin().display()));
     }
     if installed.is_empty() {
         let text = match User::to_run_as(USER) {
@@ -34,12 +38,23 @@ fn postgresql(root: &Path) -> Report {
             _ => format!("PostgreSQL is missing in {}", root.display()),
         };
         report.problems.push(Problem::missing(text, "postgresql"));
-    } else if installed.keys().all(|version| is_older(version, VERSION_MIN)) {
+    } else if installed.iter().all(|(version, programs)| defect(version, programs.bin()).is_some()) {
         report.problems.push(Problem::new(format!(
-            "PostgreSQL {VERSION_MIN} or later is needed: `up --set postgresql=FOLDER` selects a folder with VERSION/bin"
+            "PostgreSQL {VERSION_MIN} or later with ICU is needed: `up --set postgresql=FOLDER` selects a folder with VERSION/bin"
         )));
     }
     report
+}
+
+/// Returns the reason why an installed version can't create databases.
+fn defect(version: &str, bin: &Path) -> Option<&'static str> {
+    // Only a build without ICU has this message.
+    let lacks_icu = |initdb: Vec<u8>| String::from_utf8_lossy(&initdb).contains("ICU is not supported in this build");
+    if is_older(version, VERSION_MIN) {
+        Some("is too old")
+    } else {
+        std::fs::read(bin.join("initdb")).is_ok_and(lacks_icu).then_some("was built without ICU")
+    }
 }
 
 fn encrypted_databases() -> Report {
