@@ -105,7 +105,8 @@ def servers(region: OwnRegion, *instance_ids: str) -> dict[int, str]:
     for pid in (pid for pid, (name, _) in running.items() if name == "systemd"):
         with contextlib.suppress(OSError):
             cgroups = pathlib.Path(f"/proc/{pid}/cgroup").read_text()
-            found |= {pid: "systemd" for instance_id in instance_ids if instance_id in cgroups}
+            if any(instance_id in cgroups for instance_id in instance_ids):
+                found[pid] = "systemd"
     parents = {host["pid"] for host in region.status().values()}
     while parents:
         children = {pid: name for pid, (name, parent) in running.items() if parent in parents}
