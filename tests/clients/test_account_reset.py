@@ -249,6 +249,8 @@ def test_a_reset_of_everything_completes_after_its_caller_and_the_leader_die(reg
 
 @long_only
 def test_the_first_account_is_reset_and_retains_the_regions_hosts_and_root_user(region: OwnRegion) -> None:
+    region.environment["AWS_PROFILE"] = region.run("account", "create", "--temporary").strip()
+    assert "name the one to reset" in region.process("account", "reset").stderr
     session = boto3.Session(profile_name=region.name)
     key = session.get_credentials()
     user = User("administrator", key.access_key, key.secret_key, f"http://127.0.0.1:{FRONT + region.offset}", os.devnull)
@@ -271,6 +273,20 @@ def test_the_first_account_is_reset_and_retains_the_regions_hosts_and_root_user(
     fill_small(user, "first")
     assert run("delete", FIRST).returncode != 0 and run("delete", region.name).returncode != 0
     region.wait_whole()
+
+
+@long_only
+def test_the_transactions_of_other_accounts_survive_a_reset_of_the_account_that_stores_them(region: OwnRegion) -> None:
+    dynamodb = region.dynamodb()
+    create(dynamodb, "orders")
+    values = {":one": {"N": "1"}}
+    update = {"TableName": "orders", "Key": ITEM, "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": values}
+    request = {"TransactItems": [{"Update": update}], "ClientRequestToken": "once"}
+    retried(lambda: dynamodb.transact_write_items(**request))
+    region.run("account", "create", "000000000000", "--temporary")
+    reset("000000000000")
+    retried(lambda: dynamodb.transact_write_items(**request))
+    assert dynamodb.get_item(TableName="orders", Key=ITEM, ConsistentRead=True)["Item"]["n"] == {"N": "1"}
 
 
 @long_only

@@ -116,6 +116,14 @@ def test_a_caller_without_the_permission_injects_nothing(operator):
     wait_for("the denial", lambda: any(event.get("errorCode") == "AccessDenied" for event in events(operator, "InjectFault")))
 
 
+def test_a_reset_ends_the_faults_of_its_account_but_not_those_of_hosts(operator):
+    own = new_account(operator)
+    own.api.inject_fault("errors", "sns")
+    paused = operator.api.inject_fault("pause", "dax-node-a1", Account=own.account)
+    own.api.reset_account()
+    assert operator.api.list_faults() == [paused]
+
+
 def test_the_last_control_nodes_come_back_on_time(region, operator):
     assert code_of(operator.api.inject_fault, "kill", "control-node") == "ConflictException"
     assert code_of(operator.api.inject_fault, "kill", "az-d") == "ResourceNotFoundException"

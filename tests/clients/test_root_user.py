@@ -232,3 +232,15 @@ def test_the_operator_resets_each_credential_separately(root):
     assert reset_root(root.id, "--access-keys").returncode == 0
     assert root.summary("AccountAccessKeysPresent") == [0]
     settles(root.sts.get_caller_identity, "InvalidClientTokenId")
+
+
+def test_roots_session_ends_with_its_account(session):
+    account = Account(session.client("sts").meta.endpoint_url)
+    root = Root(session, account)
+    issued = [root.sts.get_session_token(), root.sts.get_federation_token(Name="guest", Policy=policy(allow("*", "*")))]
+    clients = [root.client("sns", response["Credentials"]) for response in issued]
+    for sns in clients:
+        settles(sns.list_topics, "OK")
+    account.delete()
+    for sns in clients:
+        settles(sns.list_topics, "InvalidClientTokenId")

@@ -162,7 +162,7 @@ pub fn targets_in<'a>(region: &'a Region, target: &str, account: Option<&Account
             .and_then(|rest| if prefix == "dax:" { Some(("node", rest)) } else { rest.split_once(':') });
         if let Some((role, name)) = rest {
             let host = engine_host(region, role, (kind, name), account);
-            return Ok(named(&[host.with_context(|| format!("no {role} of a {kind} {name} now"))?]));
+            return Ok(named(&[host.with_context(|| format!("there is no {kind} {name} with a {role}"))?]));
         }
     }
     if target == "meta-leader" {

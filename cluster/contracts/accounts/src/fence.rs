@@ -1,6 +1,6 @@
 //! Refuses the calls of an account that is being reset or deleted, and tracks the calls that are still running.
 
-use crate::records::{self, Phase, REQUESTS, Request};
+use crate::records::{self, Epoch, Phase, REQUESTS, Request, TOMBSTONES};
 use breakwater_aws::audit::Pending;
 use breakwater_aws::{About, Arn, Authorizer, AwsError, Call, Identity, Principal};
 use breakwater_meta::Mirror;
@@ -69,6 +69,21 @@ impl AccountFence {
         Err(AwsError::access_denied(format!("The account {account} is being {activity}.")))
     }
 
+    /// Other sessions end with their user or role. Those that a root user has issued depend on no record. The console checks
+    /// its own sessions.
+    fn check_root_session(&self, principal: &Principal) -> Result<(), AwsError> {
+        let is_of_root = matches!(principal.identity, Identity::Root | Identity::Federated(_));
+        let Some(session) = principal.session.as_ref().filter(|session| is_of_root && !session.is_signed_in()) else {
+            return Ok(());
+        };
+        let (_, epoch) = Epoch::of(&self.identities, &principal.account);
+        let is_deleted = self.identities.get(&records::key(TOMBSTONES, &principal.account)).is_some();
+        if is_deleted || session.issued_unix_s < epoch.emptied_unix_ms.div_euclid(1_000) {
+            return Err(AwsError::invalid_token());
+        }
+        Ok(())
+    }
+
     fn admit(&self, call: &Call, resource: &Arn, about: &About<'_>) -> Result<(), AwsError> {
         // This comes first, so that a call is either seen running or sees the request.
         self.track(call);
@@ -86,6 +101,7 @@ impl AccountFence {
 
 impl Authorizer for AccountFence {
     fn authorize(&self, call: &Call, action: &'static str, resource: &Arn, about: &About<'_>) -> Result<(), AwsError> {
+        self.check_root_session(&call.principal)?;
         if !EXEMPT_ACTIONS.iter().any(|prefix| action.starts_with(prefix)) {
             self.admit(call, resource, about)?;
         }

@@ -56,7 +56,7 @@ impl Epoch {
     }
 }
 
-/// It exists for some minutes after an account's deletion, while nodes may still write what they have buffered.
+/// It exists for about an hour after an account's deletion, while its root user's sessions haven't expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
     pub deleted_unix_ms: i64,

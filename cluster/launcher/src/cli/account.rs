@@ -4,7 +4,7 @@ use super::RegionArgs;
 use super::output::{print, say};
 use crate::names;
 use crate::root_reset::ResetRequest;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{ArgGroup, Subcommand};
 
 #[derive(Subcommand)]
@@ -68,7 +68,13 @@ impl Account {
                 say(&format!("Created account {account} with the user administrator.\n\n  AWS profile    {profile}"));
             }
             Account::Reset { account } => {
-                let account = region.account_named(account.as_deref().unwrap_or(&region.settings.name))?;
+                let profile = std::env::var("AWS_PROFILE").unwrap_or_default();
+                let first = &region.settings.name;
+                ensure!(
+                    account.is_some() || profile == *first || !region.profiles().contains(&profile),
+                    "AWS_PROFILE selects another account than the first: name the one to reset, {profile} or {first}"
+                );
+                let account = region.account_named(account.as_deref().unwrap_or(first))?;
                 region.empty_account("/accounts/reset", &account)?;
                 say(&format!("Reset account {account}: it has no resources, and the user administrator can use it."));
             }

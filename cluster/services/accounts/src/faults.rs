@@ -1,7 +1,7 @@
 //! Ends the injected faults of an account that is reset or deleted.
 
 use breakwater_faults_contract::api::{self, ApiFault};
-use breakwater_faults_contract::hosts::{FaultController, FaultState, Order};
+use breakwater_faults_contract::hosts::{FaultController, FaultState, Order, OrderedFault};
 use breakwater_resources::account_cleanup::{AccountCleanup, Purge};
 use breakwater_resources::{TaskError, Versioned};
 use breakwater_types::AccountId;
@@ -21,7 +21,10 @@ impl FaultCleanup {
     async fn end_ordered_faults(&self, account: &AccountId) {
         let Some(report) = self.0.report() else { return };
         let mut ending = Vec::new();
-        for fault in report.faults.iter().filter(|fault| fault.account.as_ref() == Some(account)) {
+        // A target with a colon is an instance or a role, as `sql-primary:shop`.
+        let is_of_resource = |fault: &&OrderedFault| fault.hosts.is_empty() || fault.target.contains(':');
+        for fault in report.faults.iter().filter(|fault| fault.account.as_ref() == Some(account)).filter(is_of_resource)
+        {
             if matches!(fault.state, FaultState::Starting | FaultState::Active) {
                 match self.0.send(Order::End { id: fault.id.clone(), source: SOURCE.to_owned() }).await {
                     Ok(_) => ending.push(&fault.id),

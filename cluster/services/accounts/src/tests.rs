@@ -110,7 +110,7 @@ async fn a_deletion_replaces_a_reset_and_leaves_nothing_once_its_tombstone_expir
     let expire = ExpireTombstones(region.ctx.clone());
     region.node.run_once(&expire).await.unwrap();
     assert!(region.keys().await.contains(&format!("{TOMBSTONES}{OWN}")));
-    region.node.clock.advance_ms(200_000);
+    region.node.clock.advance_ms(70 * 60_000);
     region.node.run_once(&expire).await.unwrap();
     let left = region.keys().await;
     assert!(left.iter().all(|key| !key.contains(OWN) && !key.contains("access-key")), "{left:?}");

@@ -24,6 +24,7 @@ pub mod throughput;
 mod transactions;
 
 pub use streams::service as streams_service;
+pub use transactions::ledger::is_ledger;
 
 /// How this was broken on purpose when it was built, for proving that tests catch it.
 pub const BROKEN: Option<&str> = if cfg!(feature = "broken-ack-before-quorum") {

@@ -1,7 +1,7 @@
 //! CreateAccount, ResetAccount, DeleteAccount and ListAccounts.
 
 use crate::access::account_arn;
-use crate::{Context, decode, not_found, wait_deadline};
+use crate::{Context, decode, invalid, not_found, wait_deadline};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_types::AccountId;
 use futures::future::BoxFuture;
@@ -12,7 +12,9 @@ use tokio::time::Instant;
 
 /// `PowerUserAccess` allows every action of this API, but none of Organizations.
 const CREATE: &str = "organizations:CreateAccount";
-const CLOSE: &str = "organizations:CloseAccount";
+pub(crate) const CLOSE: &str = "organizations:CloseAccount";
+/// DynamoDB stores the transactions and exports of all accounts under this id.
+const INTERNAL_ACCOUNT: &str = "000000000000";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -98,6 +100,9 @@ impl Operation for CreateAccount {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AccountRequest) -> Result<NewAccount, AwsError> {
         ctx.check_owner(call, None)?;
+        if request.account.as_ref().is_some_and(|account| account.as_str() == INTERNAL_ACCOUNT) {
+            return Err(invalid(format!("The account id {INTERNAL_ACCOUNT} is reserved.")));
+        }
         let created = ctx.parts.accounts.create(request.account, call.deadline).await?;
         if let Some(audit) = &call.audit {
             audit.adds("account", json!(created.account));

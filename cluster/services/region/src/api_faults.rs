@@ -49,11 +49,14 @@ impl Context {
             let all = self.service_names(&[]).join(", ");
             return Err(invalid(format!("no service {unknown:?}: the services are {all}")));
         }
+        if let Some(url) = fault.resources.iter().find(|resource| resource.contains("://")) {
+            return Err(invalid(format!("{url:?} is a URL: name a resource by its name or ARN")));
+        }
         let selected = self.parts.services.iter().filter(|service| is_selected(&fault.services, service.name()));
         let operations: Vec<&str> = selected.flat_map(|service| service.operation_names()).collect();
         match fault.operations.iter().find(|it| !operations.iter().any(|name| api::matches(it, name))) {
             Some(unknown) => {
-                Err(invalid(format!("no operation {unknown:?}: write it as in the API's reference, such as PutItem")))
+                Err(invalid(format!("no operation {unknown:?} in these services: write it as in their API references")))
             }
             None => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! InjectFault.
 
 use crate::access::Subject;
+use crate::accounts::CLOSE;
 use crate::fault::{ALL, Fault};
 use crate::plan::Members;
 use crate::{Context, conflict, decode, not_found};
@@ -14,7 +15,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const WIPE: &str = "breakwater:WipeHosts";
+/// Wiping hosts can destroy the data of every account, so it needs what deleting an account needs.
+const WIPE: [&str; 2] = ["breakwater:WipeHosts", CLOSE];
 
 #[derive(Deserialize)]
 #[serde(transparent)]
@@ -36,7 +38,7 @@ impl Operation for InjectFault {
     type Response = Value;
     const NAME: &'static str = "InjectFault";
     const ACTION: &'static str = "breakwater:InjectFault";
-    const FURTHER_ACTIONS: &'static [&'static str] = &[WIPE];
+    const FURTHER_ACTIONS: &'static [&'static str] = &WIPE;
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "host";
@@ -64,7 +66,7 @@ impl Operation for InjectFault {
 
     fn further_actions(request: &Request) -> Vec<&'static str> {
         match &request.fault {
-            Some(Fault::Ordered(OrderedFault { kind: FaultKind::Wipe | FaultKind::Replace, .. })) => vec![WIPE],
+            Some(Fault::Ordered(OrderedFault { kind: FaultKind::Wipe | FaultKind::Replace, .. })) => WIPE.to_vec(),
             _ => Vec::new(),
         }
     }

@@ -156,12 +156,14 @@ async fn a_member_that_is_unknown_or_does_not_apply_is_refused() {
         json!({"Action": "errors", "Target": "breakwater"}),
         json!({"Action": "errors", "Target": "dynamodb", "Operations": ["GetRecord"]}),
         json!({"Action": "errors", "Target": "dynamodb", "Percent": 0}),
+        json!({"Action": "errors", "Target": "all", "Resources": ["s3://uploads"]}),
         json!({"Action": "delay", "Target": "dynamodb", "Milliseconds": 5, "Error": "internal"}),
     ];
     for request in requests {
         assert_eq!(fixture.code("InjectFault", request.clone()).await, "ValidationException", "{request}");
     }
     assert!(fixture.listed().await.is_empty());
+    assert_eq!(fixture.code("CreateAccount", json!({"Account": "000000000000"})).await, "ValidationException");
 }
 
 #[tokio::test]
@@ -254,7 +256,7 @@ async fn another_account_affects_only_what_is_its_own() {
 async fn policies_name_hosts_and_services_and_a_power_user_cannot_empty_an_account() {
     let fixture = Fixture::new(OWN).await;
     let policy = json!([
-        {"Effect": "Allow", "Action": "breakwater:InjectFault", "Resource": "arn:aws:breakwater:*:*:host/y"},
+        {"Effect": "Allow", "Action": ["breakwater:InjectFault", "breakwater:WipeHosts"], "Resource": "arn:aws:breakwater:*:*:host/y"},
         {"Effect": "Allow", "Action": "breakwater:*", "Resource": "arn:aws:breakwater:*:*:account/*"},
         {"Effect": "Deny", "Action": "*", "Resource": "arn:aws:breakwater:*:*:account/*/service/dynamodb"},
     ]);

@@ -8,8 +8,8 @@ use breakwater_resources::{Pass, Task, TaskError};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// It is longer than the minute in which nodes collect measurements, and than the backdating of a new account's epoch.
-const TOMBSTONE_AGE_MS: i64 = 180_000;
+/// It is longer than a root user's session, which lasts an hour, and than the backdating of a new account's epoch.
+const TOMBSTONE_AGE_MS: i64 = 65 * 60_000;
 
 pub struct ExpireTombstones(pub Arc<Context>);
 

@@ -2,6 +2,7 @@
 //! status and protection, and without a system backup.
 
 use crate::backups::record::{restore_key, table_of};
+use breakwater_dynamodb::is_ledger;
 use breakwater_dynamodb::tables::{self, TableRecord, TableStatus};
 use breakwater_meta::{Entry, Op};
 use breakwater_resources::TaskError;
@@ -18,9 +19,14 @@ fn is_of_copy(key: &[u8]) -> bool {
     tables::is_copy(&table_of(key))
 }
 
+/// The ledger of all accounts' transactions is stored under that id too.
+fn is_of_region(entry: &Entry) -> bool {
+    is_of_copy(&entry.key) || TableRecord::from_stored(&entry.value).is_ok_and(|table| is_ledger(&table))
+}
+
 async fn has_tables(purge: &Purge) -> Result<bool, TaskError> {
     let mut has_tables = false;
-    purge.scan(&tables::prefix(&purge.scope), &mut |entry| has_tables |= !is_of_copy(&entry.key)).await?;
+    purge.scan(&tables::prefix(&purge.scope), &mut |entry| has_tables |= !is_of_region(entry)).await?;
     Ok(has_tables)
 }
 
@@ -33,7 +39,7 @@ impl AccountCleanup for TableCleanup {
             return Ok(None);
         }
         let Ok(table) = TableRecord::from_stored(&entry.value) else { return Ok(None) };
-        if table.status == TableStatus::Deleting || is_of_copy(&entry.key) {
+        if table.status == TableStatus::Deleting || is_of_region(entry) {
             return Ok(Some(Vec::new()));
         }
         // `states` then removes the record together with the reports about its partitions.
