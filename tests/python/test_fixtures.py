@@ -58,6 +58,13 @@ def test_a_subprocess_uses_the_innermost_account(module_account, account):
     assert module_account.client("sts").get_caller_identity()["Account"] == module_account.id != account.id
 
 
+def test_faults_hit_the_account_that_the_environment_selects(region, module_account, faults):
+    with faults.errors("sns") as injected:
+        assert injected.fault.account == module_account.id
+    with region.new_account() as inner, faults.errors("sns"), pytest.raises(ClientError, match="InternalError"):
+        inner.client("sns", config=ONE_ATTEMPT).list_topics()
+
+
 def test_a_template_is_deployed_as_it_was_saved(account, tmp_path):
     file = tmp_path / "stack.yaml"
     # It is too large for a request.
@@ -83,8 +90,9 @@ def test_faults_end_after_an_exception(region, module_account, account, faults):
 def test_a_refused_fault_is_an_error(region, faults):
     with pytest.raises(ApiError, match="ResourceNotFoundException"):
         faults.kill("sql-primary:unknown")
-    with pytest.raises(BreakwaterError, match="needs `seconds`"):
-        faults.kill("all")
+    for target in ("all", "az-a, az-b, az-c"):
+        with pytest.raises(BreakwaterError, match="needs `seconds`"):
+            faults.kill(target)
     assert region.host_lock.holders == 0
 
 

@@ -23,7 +23,23 @@ def test_a_load_reports_errors_and_lost_writes():
         assert len(load.wait(30)) == 30
     assert refused and [call.key for call in load.errors] == refused
     assert dropped and load.lost(stored) == load.lost(stored.__contains__) == dropped
+    assert load.lost(key.encode() for key in stored) == load.lost([(key,) for key in stored]) == dropped
+    with pytest.raises(TypeError, match="not dict"):
+        load.lost([{"id": key} for key in stored])
     assert len(load.calls) == len(stored) + len(dropped) + len(refused)
+
+
+def test_coroutines_are_run():
+    async def write(key):
+        if key.endswith("1"):
+            raise OSError("refused")
+
+    async def exists(key):
+        return not key.endswith("2")
+
+    with Load(write, workers=1, interval=0.001, timeout=600) as load:
+        load.wait(3)
+    assert load.errors[0].key.endswith("-1") and load.lost(exists)[0].endswith("-2")
 
 
 def test_calls_that_hang_are_errors_and_a_pause_until_the_end():

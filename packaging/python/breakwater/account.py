@@ -32,7 +32,7 @@ class Account:
         self.region = region
         self.id = account_id
         self.key = key
-        self.faults = Faults(self)
+        self.faults = Faults(lambda: self)
 
     def __repr__(self) -> str:
         return f"Account({self.id!r})"
@@ -116,9 +116,11 @@ class Account:
         _set_variables(changed, desired)
         # boto3 creates another from the environment.
         boto3.DEFAULT_SESSION = None
+        self.region.active_accounts.append(self)
         try:
             yield self
         finally:
+            self.region.active_accounts.remove(self)
             _set_variables(changed, previous)
             boto3.DEFAULT_SESSION = previous_session
             self.faults.end_all()

@@ -7,7 +7,7 @@ import hashlib
 import socket
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
 from breakwater import claims
@@ -123,8 +123,8 @@ class ActiveFault:
     def _covers_control_nodes(self, target: str) -> bool:
         """Whether the target has every control node that still works."""
         working = [host for host in self._client.describe_hosts() if host.kind == "control-node" and host.ready]
-        target = target.replace(self._client.region, "az-")
-        return bool(working) and all(target in ("all", host.kind, host.name, host.zone) for host in working)
+        parts = {part.strip().replace(self._client.region, "az-") for part in target.split(",")}
+        return bool(working) and all(parts & {"all", host.kind, host.name, host.zone} for host in working)
 
     def _is_api_down(self) -> bool:
         try:
@@ -139,7 +139,8 @@ class Faults:
     With `seconds`, the region ends the fault after that time, unless the test has ended it before.
     """
 
-    def __init__(self, account: Account) -> None:
+    def __init__(self, account: Callable[[], Account]) -> None:
+        """`account` returns the account for the next fault."""
         self._account = account
         self._injected = contextlib.ExitStack()
 
@@ -147,7 +148,7 @@ class Faults:
         """`members` are those of InjectFault."""
         __tracebackhide__ = True
         seconds = members.pop("DurationSeconds", seconds)
-        return self._injected.enter_context(ActiveFault(self._account, action, target, seconds, members))
+        return self._injected.enter_context(ActiveFault(self._account(), action, target, seconds, members))
 
     def end_all(self) -> None:
         """Ends the faults that this object has injected, the latest first."""
@@ -187,7 +188,7 @@ class Faults:
         """Replaces data nodes with new machines."""
         return self.inject("replace", target, seconds=seconds)
 
-    def slow(self, target: str, milliseconds: float, *, seconds: float | None = None) -> ActiveFault:
+    def slow(self, target: str, milliseconds: int, *, seconds: float | None = None) -> ActiveFault:
         """Delays the links between these hosts and the others."""
         return self.inject("slow", target, seconds=seconds, Milliseconds=milliseconds)
 
@@ -220,7 +221,7 @@ class Faults:
     def delay(
         self,
         services: Names,
-        milliseconds: float,
+        milliseconds: int,
         *,
         operations: Names | None = None,
         resources: Names | None = None,
@@ -233,7 +234,7 @@ class Faults:
         target = ",".join(_list(services))
         return self.inject("delay", target, seconds=seconds, Milliseconds=milliseconds, Percent=percent, **filters)
 
-    def stale(self, table: str, milliseconds: float, *, seconds: float | None = None) -> ActiveFault:
+    def stale(self, table: str, milliseconds: int, *, seconds: float | None = None) -> ActiveFault:
         """Makes a table's eventually consistent reads lag."""
         return self.inject("stale", table, seconds=seconds, Milliseconds=milliseconds)
 
@@ -252,7 +253,7 @@ class Faults:
     def failover(self, database: str) -> None:
         """Reboots a Multi-AZ RDS instance with a forced failover, and waits until the two zones have swapped roles."""
         __tracebackhide__ = True
-        account = self._account
+        account = self._account()
         # Without a standby, the call would only reboot the instance.
         _wait_for_standbys(account)
         zone = account.primary_zone(database)

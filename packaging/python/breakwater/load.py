@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from breakwater.waiting import TIMEOUT_S, WaitTimeout, wait_for
+from breakwater.waiting import TIMEOUT_S, WaitTimeout, awaited, wait_for
 
 BODY_BYTES_MAX = 4096
 WATCH_INTERVAL_S = 0.05
@@ -56,7 +56,7 @@ class Load:
     """Calls `function` with a new key again and again, during a `with` block.
 
     A call that returns is acknowledged. One that raises, or takes more than `timeout` seconds, is an error. Each of the
-    `workers` threads waits `interval` seconds between its calls.
+    `workers` threads waits `interval` seconds between its calls. A coroutine runs in an event loop of its own.
     """
 
     def __init__(
@@ -186,10 +186,10 @@ class Load:
                 checked = len(self._calls)
         return found[:successes]
 
-    def lost(self, stored: Iterable[str] | Callable[[str], object] | None = None) -> list[str]:
+    def lost(self, stored: Iterable[object] | Callable[[str], object] | None = None) -> list[str]:
         """The keys that were acknowledged, but are missing.
 
-        `stored` has the keys that exist, or is a function that tells whether one does, and is retried if it raises. A load
+        `stored` has the keys that exist, or is a function that returns whether one does, and is retried if it raises. A load
         of a URL with `{key}` needs neither: a key is missing if a GET of its URL returns 404.
         """
         __tracebackhide__ = True
@@ -201,7 +201,7 @@ class Load:
             return [key for key in acknowledged if not _retried(exists, key)]
         if self._end is None:
             raise RuntimeError("A list of keys may be older than the latest calls. Compare it after the `with` block.")
-        present = set(stored)
+        present = set(map(_key_of, stored))
         return [key for key in acknowledged if key not in present]
 
     def _now(self) -> float:
@@ -222,7 +222,7 @@ class Load:
                 self._pending[key] = self._now()
             result = error = None
             try:
-                result = self._function(key)
+                result = awaited(self._function(key))
             # pytest.fail raises no Exception.
             except BaseException as raised:
                 error = raised
@@ -244,6 +244,17 @@ class Load:
                 if self._stopping.is_set() and not self._pending:
                     return
             time.sleep(WATCH_INTERVAL_S)
+
+
+def _key_of(value: object) -> str:
+    """Takes a key as database drivers return it. Any other value would make every key seem lost."""
+    if isinstance(value, tuple | list) and len(value) == 1:
+        value = value[0]
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    if not isinstance(value, str):
+        raise TypeError(f"lost() needs keys as strings, bytes or rows of one column, not {type(value).__name__}.")
+    return value
 
 
 def _retried(exists: Callable[[str], object], key: str) -> object:

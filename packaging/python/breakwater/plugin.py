@@ -29,7 +29,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def _open_region(config: pytest.Config) -> contextlib.AbstractContextManager[Region]:
     names = ("breakwater_up", "breakwater_name", "breakwater_endpoint")
-    # The command line replaces the configuration file's choice as a whole.
+    # The command line replaces the configuration file's choice entirely.
     on_command_line = any(config.getoption(name) is not None for name in names)
     options, name, endpoint = (config.getoption(name) if on_command_line else config.getini(name) for name in names)
     if sum(map(bool, (options, name, endpoint))) > 1:
@@ -93,9 +93,11 @@ def account(breakwater_account: Account) -> Account:
 
 @pytest.fixture
 def faults(request: pytest.FixtureRequest, breakwater_region: Region) -> Iterator[Faults]:
-    """Injects faults, in the test's account or else in the module's. They end with the test at the latest."""
-    uses_module_account = "module_account" in request.fixturenames and "breakwater_account" not in request.fixturenames
-    injected = Faults(request.getfixturevalue("module_account" if uses_module_account else "breakwater_account"))
+    """Injects faults in the account that `boto3.client()` uses at that moment. They end with the test at the latest."""
+    # If the test has an account of its own, that must outlast the faults.
+    if not breakwater_region.active_accounts or "breakwater_account" in request.fixturenames:
+        request.getfixturevalue("breakwater_account")
+    injected = Faults(lambda: breakwater_region.active_accounts[-1])
     yield injected
     injected.end_all()
 

@@ -29,6 +29,8 @@ class Region:
         self.folder = folder
         self.host_lock = HostLock(client.endpoint)
         self.is_removed = False
+        # The last one is the account that the environment selects.
+        self.active_accounts: list[Account] = []
 
     def __repr__(self) -> str:
         return f"Region({self.endpoint!r})"

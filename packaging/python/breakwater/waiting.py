@@ -1,9 +1,10 @@
 """Waits with a deadline."""
 
+import inspect
 import reprlib
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TypeVar, cast
 
 T = TypeVar("T")
 
@@ -12,6 +13,15 @@ TIMEOUT_S = 120.0
 
 class WaitTimeout(AssertionError):
     """The condition wasn't met in time."""
+
+
+def awaited(result: T) -> T:
+    """Runs a coroutine, which would otherwise count as a success although nothing has happened."""
+    if not inspect.iscoroutine(result):
+        return result
+    import asyncio
+
+    return cast(T, asyncio.run(result))
 
 
 def wait_for(
@@ -33,7 +43,7 @@ def wait_for(
     while True:
         error = None
         try:
-            result = probe()
+            result = awaited(probe())
         except ignore as raised:
             error = raised
         else:
