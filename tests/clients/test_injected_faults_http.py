@@ -240,3 +240,19 @@ def test_a_role_is_that_of_the_named_account(operator):
         fault = operator.api.inject_fault("slow", "sql-primary:shop", Account=caller.account, Milliseconds=1)
         assert fault.hosts == [f"sql-node-{zone}1"]
     assert code_of(operator.api.inject_fault, "pause", "sql-primary:shop") == "ResourceNotFoundException"
+
+
+@long_only
+def test_a_move_ends_once_the_replica_is_on_the_other_node(region, operator):
+    """It comes last, because it adds a data node."""
+    own = new_account(operator)
+    create(own.client("dynamodb"), "moved")
+    region.run("node", "add", "az-a")
+    region.wait_whole()
+
+    def partitions():
+        return region.run("status", "--table", "moved", "--json")
+
+    was_on_new_node = "dynamo-node-a2" in partitions()
+    assert own.api.wait_for_fault(own.api.inject_fault("move", "moved/0")).state == "ended"
+    assert ("dynamo-node-a2" in partitions()) != was_on_new_node

@@ -91,7 +91,9 @@ def test_the_region_is_removed_after_a_signal(pytester, number):
                 pathlib.Path("paused").touch()
                 time.sleep(600)
     """)
-    with subprocess.Popen([sys.executable, "-m", "pytest", UP], start_new_session=True) as run:
+    # A shell's background job inherits an ignored SIGINT.
+    command = ["env", "--default-signal=INT", sys.executable, "-m", "pytest", UP]
+    with subprocess.Popen(command, start_new_session=True) as run:
         try:
             wait_for(lambda: (pytester.path / "paused").exists() or run.poll() is not None, timeout=300)
             [folder] = region_folders(pytester)
