@@ -28,7 +28,7 @@ function filesToCopy(source, target) {
   if (stats?.isDirectory()) {
     return fs.readdirSync(source).flatMap((name) => filesToCopy(path.join(source, name), `${target}/${name}`));
   }
-  // The container's user must be able to read it, whoever owns it here.
+  // The container's user must be able to read it, regardless of its owner here.
   return stats?.isFile() ? [{ source: fs.realpathSync(source), target, mode: stats.mode & 0o111 ? 0o755 : 0o644 }] : [];
 }
 

@@ -1,5 +1,6 @@
 """A reset leaves an account as it was created, a deletion leaves nothing of it, and neither touches another account."""
 
+import concurrent.futures
 import json
 import os
 import subprocess
@@ -20,6 +21,7 @@ from account_contents import (
     servers,
     stored_keys,
 )
+from botocore.config import Config
 from botocore.exceptions import ClientError
 from calls import chaos, outcome
 from derived import coverage_table, fixtures
@@ -298,3 +300,22 @@ def test_before_the_upgrade_is_finished_accounts_are_deleted_but_not_reset(regio
     assert "finish the upgrade" in run("reset", account.id).stderr
     account.delete()
     assert stored_keys(account.id) == set()
+
+
+@long_only
+def test_a_reset_waits_for_a_call_that_a_fault_delays_beyond_its_first_attempt(region: OwnRegion) -> None:
+    account = Account(f"http://127.0.0.1:{FRONT + region.offset}")
+    session = boto3.Session(profile_name=account.profile)
+    sns = session.client("sns", config=Config(read_timeout=300, retries={"total_max_attempts": 1}))
+    # A fault that names a resource delays a call after its authorization.
+    region.run("chaos", "delay", "sns", "45000", "--resource", "late")
+    is_sent = threading.Event()
+    sns.meta.events.register("before-send", lambda **_: is_sent.set())
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        creation = pool.submit(outcome, sns.create_topic, Name="late")
+        assert is_sent.wait(60)
+        # Nothing shows that a call is authorized. One that arrives after the reset has begun is refused, which is correct too.
+        time.sleep(3)
+        reset(account.id)
+        assert creation.result() in ("OK", "AuthorizationError", "AccessDenied")
+    assert sns.list_topics()["Topics"] == []

@@ -222,6 +222,7 @@ def test_random_faults_end_with_their_sequence(operator):
     began = time.time()
     sequence = operator.api.inject_fault("random", "all", Seed=7, Count=2, DurationSeconds=600)
     [part] = wait_for("the first fault", lambda: [fault for fault in operator.api.list_faults() if fault.id != sequence.id])
+    assert operator.api.wait_for_fault(part, ["active"]).hosts
     assert operator.api.end_fault(sequence.id).state == "ended"
     assert operator.api.get_fault(part.id).state == "ended"
     wait_until_ready(operator)

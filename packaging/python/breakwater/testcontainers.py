@@ -69,7 +69,7 @@ class BreakwaterContainer(DockerContainer):
             raise BreakwaterError(f"The init hooks {source.absolute()} don't exist.")
         for file in _files(source):
             name = file.relative_to(source).as_posix() if source.is_dir() else file.name
-            # The container's user must be able to read it, whoever owns it here.
+            # The container's user must be able to read it, regardless of its owner here.
             mode = 0o755 if file.stat().st_mode & 0o111 else 0o644
             self.with_copy_into_container(file, f"{HOOKS_FOLDER}/{name}", mode)
         return self

@@ -1,4 +1,4 @@
-//! Finds the hooks in folders, in the order in which they run, and tells them from data files.
+//! Finds the hooks in folders, in the order in which they run, and distinguishes them from data files.
 
 use super::scripts::{self, Script};
 use super::stacks::{self, StackTemplate};

@@ -13,29 +13,30 @@ use tokio::time::Instant;
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Context {
-    /// Returns when the request holds at each front door, or after `timeout`. It doesn't wait for a node that is
+    /// Waits until the request holds at each front door, and fails after `timeout`. It doesn't wait for a node that is
     /// unreachable, because tests create and delete accounts while hosts are down.
-    pub(crate) async fn sync_front_doors(&self, request: &SyncRequest, timeout: Duration) {
-        let Ok(payload) = to_stored(request).map(Bytes::from) else { return };
+    pub(crate) async fn sync_front_doors(&self, request: &SyncRequest, timeout: Duration) -> Result<(), String> {
+        let payload = Bytes::from(to_stored(request)?);
         let entries = self.platform.nodes.scan_prefix(NODES);
         let nodes = entries.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
         let front_doors = nodes.filter(|node| matches!(node.kind, NodeKind::Control | NodeKind::Dynamo));
         let deadline = Instant::now() + timeout;
-        join_all(front_doors.map(|node| self.sync(node.name, payload.clone(), deadline))).await;
+        join_all(front_doors.map(|node| self.sync(node.name, payload.clone(), deadline))).await.into_iter().collect()
     }
 
-    async fn sync(&self, node: NodeName, payload: Bytes, deadline: Instant) {
+    async fn sync(&self, node: NodeName, payload: Bytes, deadline: Instant) -> Result<(), String> {
         while Instant::now() < deadline {
             let response =
                 self.platform.transport.call(&node, Kind::Keys, 0, payload.clone(), Instant::now() + CALL_TIMEOUT);
             match response.await.map_err(|e| e.to_string()).and_then(|response| from_message(&response)) {
-                Ok(true) => return,
+                Ok(true) => return Ok(()),
                 Ok(false) => {}
                 Err(error) => {
-                    return tracing::debug!(%node, error, "failed to reach a front door, continuing without it");
+                    tracing::debug!(%node, error, "failed to reach a front door, continuing without it");
+                    return Ok(());
                 }
             }
         }
-        tracing::warn!(%node, "timed out waiting for a front door to apply a change of an account, continuing");
+        Err(format!("timed out waiting for {node} to apply the account's change and finish its calls"))
     }
 }

@@ -147,7 +147,9 @@ impl Context {
         let mark = meta.get(&credentials::mark(&account), deadline).await.ok().flatten();
         let revision = mark.map_or(0, |mark| mark.mod_revision);
         let request = SyncRequest { revision, access_key_ids: vec![created.access_key_id.clone()], drained: None };
-        self.sync_front_doors(&request, KEY_TIMEOUT).await;
+        if let Err(error) = self.sync_front_doors(&request, KEY_TIMEOUT).await {
+            tracing::warn!(%account, error, "failed to confirm a new account; that front door will accept its key late");
+        }
         Ok((account, created))
     }
 

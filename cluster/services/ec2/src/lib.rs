@@ -35,7 +35,7 @@ pub use filters::fuzz_ec2_filter;
 pub use instances::fuzz_key_pair;
 pub use networks::{BalancerInterface, balancer_role_arn};
 pub use resource_types::DESCRIPTION;
-pub use store::{Store, VERSION_KEY};
+pub use store::Store;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{Api, Platform, Tagging, count_operations, join_operations};

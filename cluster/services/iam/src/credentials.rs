@@ -92,8 +92,8 @@ pub async fn load_first(
     Ok(first.root_password.map(|password| (account, Zeroizing::new(password))))
 }
 
-/// Makes an account with an administrator who is not its root, and with further writes, as of its root's password. False where
-/// there was one already: it stays as it is.
+/// Creates an account with the user `administrator`. `more` are further writes of the same transaction, such as the root
+/// user's password. Returns false, and changes nothing, if the account exists.
 pub async fn make_account(
     meta: &MetaClient,
     clock: &SharedClock,

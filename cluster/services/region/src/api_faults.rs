@@ -131,7 +131,7 @@ impl Context {
         let is_mirrored = is_mirrored.await.is_some();
         let order = self.parts.controller.send(Order::AwaitFrontDoors { present, absent });
         if !is_mirrored || !tokio::time::timeout_at(deadline, order).await.is_ok_and(|result| result.is_ok()) {
-            tracing::debug!("failed to confirm a fault at all front doors; they apply it once they receive it");
+            tracing::warn!("failed to confirm a fault at all front doors; they apply it once they receive it");
         }
         // The timeline would miss a fault that ends before its next periodic update.
         let _ = tokio::time::timeout_at(deadline, self.parts.topology.observe()).await;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// A worker that has failed is restarted within this time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// It is longer than the deadline of a call.
+/// It is longer than the deadline of a call. An injected delay extends that, and the attempt is then repeated.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tests stop a leader here, between a purge and its last writes.
@@ -60,7 +60,8 @@ async fn complete(ctx: Arc<Context>, account: AccountId) -> Result<(), TaskError
 
 async fn empty(ctx: &Context, account: &AccountId, request: &Versioned<Request>) -> Result<(), TaskError> {
     let closed = SyncRequest { revision: request.revision, access_key_ids: Vec::new(), drained: Some(account.clone()) };
-    ctx.sync_front_doors(&closed, DRAIN_TIMEOUT).await;
+    // A call that is still running would add its resource to the emptied account.
+    ctx.sync_front_doors(&closed, DRAIN_TIMEOUT).await.map_err(TaskError::Other)?;
     ctx.purge(account, request.record.phase == Phase::Deleting, request.id()).await?;
     faults::point(PURGED_POINT).map_err(TaskError::other)
 }
@@ -75,8 +76,10 @@ async fn reset(ctx: &Context, account: &AccountId, request: &Versioned<Request>)
 
 async fn reopen(ctx: &Context, account: &AccountId, request: &Versioned<Request>) -> Result<Vec<Op>, TaskError> {
     let access_key_ids = accounts::administrator_keys(&ctx.platform.meta, account, deadline()).await?;
-    ctx.sync_front_doors(&SyncRequest { revision: request.revision, access_key_ids, drained: None }, SYNC_TIMEOUT)
-        .await;
+    let reopened = SyncRequest { revision: request.revision, access_key_ids, drained: None };
+    if let Err(error) = ctx.sync_front_doors(&reopened, SYNC_TIMEOUT).await {
+        tracing::warn!(%account, error, "failed to confirm the end of a reset; that front door will apply it late");
+    }
     Ok(vec![request.delete()])
 }
 
