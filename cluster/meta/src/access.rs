@@ -27,6 +27,9 @@ const CLUSTER: &[Rule] = &[
     ("cluster/format/declared", Permission::Add),
 ];
 
+/// The switches of rehearsal mode, and the faults of scenarios.
+const REHEARSAL: Rule = ("faults/rehearsal/", Permission::Read);
+
 const DYNAMO: &[Rule] = &[
     // Reports about partitions, whose leadership moves among the data nodes.
     ("cluster/leader/", Permission::Write),
@@ -39,6 +42,7 @@ const DYNAMO: &[Rule] = &[
     ("iam/", Permission::Read),
     ("trail/", Permission::Read),
     ("faults/api/", Permission::Read),
+    REHEARSAL,
     (OUTBOX, Permission::Add),
 ];
 
@@ -50,16 +54,17 @@ const SQL: &[Rule] = &[
     ("engines/sql/", Permission::Write),
     ("engines/sql-backups/", Permission::Write),
     ("engines/sql-archives/", Permission::Write),
+    REHEARSAL,
 ];
 
 /// Caches and their primaries.
-const CACHE: &[Rule] = &[("engines/cache/", Permission::Write)];
+const CACHE: &[Rule] = &[("engines/cache/", Permission::Write), REHEARSAL];
 
 /// DAX clusters and the attribute name lists that their clients use.
-const DAX: &[Rule] = &[("engines/dax/", Permission::Write)];
+const DAX: &[Rule] = &[("engines/dax/", Permission::Write), REHEARSAL];
 
 /// EC2's records, which only control nodes change.
-const COMPUTE: &[Rule] = &[("ec2/", Permission::Read)];
+const COMPUTE: &[Rule] = &[("ec2/", Permission::Read), REHEARSAL];
 
 /// Audit events that were committed together with what they record.
 pub const OUTBOX: &str = "audit/outbox/";

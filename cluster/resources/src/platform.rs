@@ -9,6 +9,7 @@ use breakwater_aws::mount::{BoundService, Mounts, Route};
 use breakwater_aws::{Admission, Authorizer, Recorder, Service};
 use breakwater_blobs::Blobs;
 use breakwater_meta::{MetaClient, Mirror};
+use breakwater_rehearsal::{DelayLog, Rehearsals};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::Transport;
 use breakwater_types::{Formats, Region, SharedClock};
@@ -37,6 +38,9 @@ pub struct Platform {
     pub vpcs: Arc<Vpcs>,
     /// A mirror of the injected API faults.
     pub api_faults: Arc<Mirror>,
+    /// The switches of rehearsal mode, and the delays that it has drawn.
+    pub rehearsals: Arc<Rehearsals>,
+    pub delays: Arc<DelayLog>,
     pub mounts: Mutex<Mounts>,
     pub account_cleanups: Mutex<Vec<Arc<dyn AccountCleanup>>>,
 }

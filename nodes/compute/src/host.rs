@@ -6,6 +6,7 @@ use crate::{agent, balancers, images, instances, metadata, network, packages, vo
 use breakwater_compute_contract::{ControlRequest, Failure, Response, View};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::Minute;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{AccountId, Formats, NodeName, SharedClock};
@@ -92,6 +93,7 @@ pub struct Host {
     pub control: Control,
     pub peers: Peers,
     pub formats: Arc<Formats>,
+    pub rehearsals: Arc<Rehearsals>,
     /// Values for CloudWatch.
     pub metrics: Arc<Minute>,
     /// By id. Only [`instances`] changes it, and fills it before the other parts start.

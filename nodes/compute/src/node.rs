@@ -6,6 +6,7 @@ use crate::settings::Settings;
 use crate::{agent, balancers, images, instances, network, requirements, sessions, snapshots, volumes};
 use anyhow::{Context, Result, bail};
 use breakwater_balancer_contract::targets::HEALTH_GROUP;
+use breakwater_balancer_contract::traffic::TRAFFIC_GROUP;
 use breakwater_bootstrap::JoiningNode;
 use breakwater_compute_contract::instances::HostReport;
 use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response, View};
@@ -14,6 +15,7 @@ use breakwater_meta::{Mirror, formats};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::idle;
 use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
+use breakwater_rehearsal::Rehearsals;
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{Formats, NodeKind};
@@ -76,6 +78,8 @@ async fn serve(
     parts.spawn(follow_idleness(host.clone()));
     joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
     sessions::register(&host);
+    let rehearsals = host.rehearsals.clone();
+    pages.action(breakwater_rehearsal::LIST_PATH, move |_| std::future::ready(Ok(json!(rehearsals.switches()))));
     pages.set_status({
         let host = host.clone();
         move || {
@@ -162,6 +166,11 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
     let format_mirror = Mirror::start(joining.meta.clone(), formats::FORMATS.to_vec());
     format_mirror.filled(deadline).await;
     formats::follow(format_mirror, active_format.clone());
+    // Otherwise a restart would reconfigure load balancers and routers twice.
+    let rehearsal_mirror = Mirror::start(joining.meta.clone(), breakwater_rehearsal::PREFIX.into());
+    if active_format.active() >= breakwater_types::formats::INTEGRITY {
+        rehearsal_mirror.filled(deadline).await;
+    }
     let (clock, metrics) = (settings.common.clock(), Arc::new(Minute::default()));
     publish(MetricSender::new(joining.transport.clone(), joining.control.clone()), clock.clone(), metrics.clone());
     Ok(Arc::new(Host {
@@ -173,6 +182,7 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
         control,
         peers: Peers::new(joining.transport.clone(), &joining.meta),
         formats: active_format,
+        rehearsals: Rehearsals::follow_mirror(rehearsal_mirror),
         metrics,
         running: watch::Sender::default(),
         instances: Default::default(),
@@ -194,6 +204,8 @@ impl Handler for ControlHandler {
             let malformed = |error| (Refusal::Malformed, error);
             let response: Response = if call.group == HEALTH_GROUP {
                 balancers::report_health(&self.0, &from_message(&call.payload).map_err(malformed)?)
+            } else if call.group == TRAFFIC_GROUP {
+                balancers::report_traffic(&self.0, &from_message(&call.payload).map_err(malformed)?).await
             } else {
                 match from_message(&call.payload).map_err(malformed)? {
                     NodeRequest::Instance(query) => instances::answer(&self.0, query).await,

@@ -17,6 +17,7 @@ use breakwater_faults_contract::api;
 use breakwater_front::{Front, FrontBuilder, Origin};
 use breakwater_meta::records::{NODES, from_stored};
 use breakwater_meta::{Mirror, Op, Txn};
+use breakwater_rehearsal::{Behaviours, DelayLog, Rehearsal, Rehearsals};
 use breakwater_resources::{Leadership, Platform, Task, TaskError, TaskStatus, Tasks};
 use breakwater_signatures::SecretKeys;
 use breakwater_types::formats::NEWEST;
@@ -62,6 +63,7 @@ impl TestNode {
         let (gateway, permissions) = (Arc::new(FakeGateway::default()), Arc::new(Permissions::default()));
         let term: Arc<Mutex<Option<u64>>> = Arc::default();
         let current = term.clone();
+        let rehearsals = Rehearsals::follow(store.meta.clone());
         let platform = Platform {
             region: scope.region.clone(),
             clock: clock.clone(),
@@ -78,11 +80,26 @@ impl TestNode {
             direct_reads: Arc::default(),
             vpcs: Arc::default(),
             api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
+            delays: DelayLog::start(store.meta.clone(), rehearsals.clone()),
+            rehearsals,
             mounts: Mutex::default(),
             account_cleanups: Mutex::default(),
         };
         let platform = Arc::new(platform);
         Ok(TestNode { platform, clock, gateway, scope, permissions, term, front: OnceLock::new(), _store: store })
+    }
+
+    /// Switches rehearsal mode on for the node's account, at scale 1 and with a fixed seed. An empty set switches it off.
+    pub fn rehearse(&self, behaviours: impl Into<Behaviours>) {
+        self.platform.rehearsals.replace(vec![Rehearsal {
+            account: Some(self.scope.account.clone()),
+            behaviours: behaviours.into(),
+            scale: 1.0,
+            seed: 7,
+            started_unix_ms: START_UNIX_MS,
+            changed_unix_ms: START_UNIX_MS,
+            source: "test".to_owned(),
+        }]);
     }
 
     /// Calls an operation of a service that was mounted before the first call. `service` is as requests are signed.

@@ -40,6 +40,7 @@ impl Base {
     ) -> Result<Base> {
         let (Network { transport, meta, .. }, formats) = (network, stores.formats.clone());
         let tasks = start_tasks(settings, network, stores, clock).await?;
+        let rehearsals = identities.iam.rehearsals.clone();
         let front = start_tables(settings, network, stores, clock).await;
         let tables = front.context();
         identities.guard.know_tags({
@@ -76,6 +77,8 @@ impl Base {
             gateway: gateway.clone(),
             vpcs: Default::default(),
             api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
+            delays: identities.iam.delays.clone(),
+            rehearsals,
             direct_reads: Arc::default(),
             mounts: Default::default(),
             account_cleanups: Default::default(),
