@@ -52,6 +52,7 @@ CLIENT_GROUPS = {
     "iam": "iam account federation saml sessions passwords root_user signatures source_address instances",
     "trails": "trail cloudtrail story",
     "faults": "fis injected_faults overload",
+    "rehearsal": "rehearsal",
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
     "permissions": "derived_permissions indirect_permissions tagging custodian",
     "region": "",

@@ -18,6 +18,7 @@ mod logs;
 mod node;
 mod output;
 mod peer;
+mod rehearsal;
 mod run;
 mod shell;
 mod status;
@@ -135,7 +136,7 @@ impl RegionArgs {
 /// Parses the arguments of this process and runs the subcommand.
 #[must_use]
 pub fn main() -> ExitCode {
-    match run(Cli::parse()) {
+    match run(Cli::parse_from(chaos::with_region_options_first(std::env::args_os().collect()))) {
         Ok(code) => code,
         Err(e) if e.downcast_ref::<std::io::Error>().is_some_and(|e| e.kind() == ErrorKind::BrokenPipe) => {
             ExitCode::SUCCESS

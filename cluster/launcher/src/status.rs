@@ -90,6 +90,9 @@ pub struct Status {
     /// Why the region is slow. It works all the same, so these aren't problems.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The switches of rehearsal mode. Only the command `status` lists them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rehearsals: Vec<String>,
 }
 
 const ROWS_MAX: usize = 40;
@@ -174,6 +177,9 @@ impl Status {
         let instances: String = self.hosts.iter().filter_map(HostStatus::instances_row).collect();
         if !instances.is_empty() {
             let _ = write!(out, "\nINSTANCES\n{instances}");
+        }
+        if !self.rehearsals.is_empty() {
+            let _ = writeln!(out, "\nREHEARSAL (`chaos rehearsal off` ends it)\n- {}", self.rehearsals.join("\n- "));
         }
         if !self.faults.is_empty() {
             let _ = writeln!(out, "\nFAULTS (`chaos clear` ends them)\n- {}", self.faults.join("\n- "));

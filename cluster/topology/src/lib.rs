@@ -10,10 +10,12 @@
 //! Start reading at [`observer`].
 
 pub mod api_faults;
+pub mod balancers;
 mod changes;
 mod liveness;
 pub mod model;
 pub mod observer;
+pub mod rehearsal;
 pub mod samples;
 mod sources;
 pub mod timeline;

@@ -24,6 +24,8 @@ pub enum Category {
     Dax,
     Instance,
     Alarm,
+    /// A load balancer, whose members are its nodes.
+    Balancer,
 }
 
 /// The permission that describes a resource.
@@ -72,6 +74,16 @@ pub struct Partition {
     pub is_splitting: bool,
 }
 
+/// A load balancer's target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// An instance's id, or an address.
+    pub id: String,
+    pub port: u16,
+    /// The instance's host.
+    pub host: Option<NodeName>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// It is unique in the region, and survives renaming.
@@ -86,6 +98,7 @@ pub struct Resource {
     pub source: Option<String>,
     pub members: Vec<Member>,
     pub partitions: Vec<Partition>,
+    pub targets: Vec<Target>,
     /// It increases with each new primary. For an alarm, it is the time of the last transition in Unix milliseconds.
     pub generation: u64,
     /// An alarm's state, or why the resource isn't in service, such as `stopped`.
@@ -94,8 +107,8 @@ pub struct Resource {
 
 impl Resource {
     pub fn new(id: String, category: Category, name: String, access: Option<Access>) -> Resource {
-        let (note, members, partitions) = Default::default();
-        Resource { id, category, name, note, access, source: None, members, partitions, generation: 0, state: None }
+        let (note, members, partitions, targets, source) = Default::default();
+        Resource { id, category, name, note, access, source, members, partitions, targets, generation: 0, state: None }
     }
 
     /// Adds one member for each host of the partitions.

@@ -1,16 +1,17 @@
 //! The loop on every control node that maintains its view of the region, and adds to the timeline.
 
-use crate::changes;
 use crate::liveness::{Liveness, Reachability};
 use crate::model::{Host, Resource};
 use crate::samples::{AGE_MAX, Samples};
 use crate::sources::{Sources, fingerprint};
 use crate::timeline::{Event, EventKind, History, Timeline};
+use crate::{changes, rehearsal};
 use breakwater_faults_contract::api::{self, ApiFault};
 use breakwater_faults_contract::hosts::{FaultController, Report};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
 use breakwater_net::idle;
+use breakwater_rehearsal::{Rehearsal, Rehearsals};
 use breakwater_resources::Platform;
 use breakwater_types::formats::{Formats, RECOVERY};
 use breakwater_types::{GroupId, NodeName, SharedClock};
@@ -45,6 +46,7 @@ pub struct View {
     /// None while no fault controller runs.
     pub faults: Option<Arc<Report>>,
     pub api_faults: Vec<ApiFault>,
+    pub rehearsals: Vec<Rehearsal>,
 }
 
 pub struct Observer {
@@ -52,6 +54,8 @@ pub struct Observer {
     sources: Sources,
     nodes: Arc<Mirror>,
     api_faults: Arc<Mirror>,
+    rehearsals: Arc<Rehearsals>,
+    delays: Arc<Mirror>,
     formats: Arc<Formats>,
     clock: SharedClock,
     liveness: Arc<Liveness>,
@@ -73,10 +77,12 @@ struct Progress {
     revisions: Vec<u64>,
     nodes: Vec<NodeRecord>,
     nodes_fingerprint: (usize, u64),
-    fingerprints: Option<[(usize, u64); 7]>,
+    fingerprints: Option<[(usize, u64); 9]>,
     read_at: Instant,
     api_faults: Vec<ApiFault>,
     last_fault_unix_ms: i64,
+    /// The revision up to which drawn delays were read.
+    delays_revision: u64,
     lacked_quorum_at: Instant,
 }
 
@@ -87,6 +93,8 @@ impl Observer {
             sources,
             nodes: platform.nodes.clone(),
             api_faults: platform.api_faults.clone(),
+            rehearsals: platform.rehearsals.clone(),
+            delays: platform.delays.mirror.clone(),
             formats: platform.formats.clone(),
             clock: platform.clock.clone(),
             liveness: Liveness::new(platform.transport.clone(), platform.clock.clone(), Arc::default()),
@@ -182,7 +190,7 @@ impl Observer {
 
     async fn observe(self: Arc<Self>) {
         let mut mirrors = self.sources.mirrors();
-        mirrors.extend([self.nodes.clone(), self.api_faults.clone()]);
+        mirrors.extend([self.nodes.clone(), self.api_faults.clone(), self.delays.clone()]);
         for mirror in mirrors.iter().chain([&self.timeline.mirror]) {
             while !mirror.filled(Instant::now() + FILL_TIMEOUT).await {}
         }
@@ -197,6 +205,7 @@ impl Observer {
             read_at: now,
             api_faults: Vec::new(),
             last_fault_unix_ms: 0,
+            delays_revision: 0,
             lacked_quorum_at: now,
         };
         loop {
@@ -220,11 +229,12 @@ impl Observer {
         }
         let faults = self.api_faults.scan_prefix(api::PREFIX.as_bytes());
         progress.api_faults = faults.iter().filter_map(|entry| from_stored(&entry.value).ok()).collect();
+        self.add_new(rehearsal::of_delays(&self.delays, &mut progress.delays_revision, self.clock.unix_ms()));
         let entries = self.sources.entries();
         let has_changed = progress.fingerprints.replace(entries.fingerprints()) != progress.fingerprints;
         (has_changed || are_tags_due).then(|| {
             progress.read_at = Instant::now();
-            self.sources.resources(&entries)
+            self.sources.resources(&entries, &progress.nodes)
         })
     }
 
@@ -237,13 +247,16 @@ impl Observer {
         let api_faults = progress.api_faults.iter().filter(|fault| fault.is_active(now_unix_ms));
         let api_faults: Vec<ApiFault> = api_faults.cloned().collect();
         let has_same_faults = faults.as_ref().map(Arc::as_ptr) == before.faults.as_ref().map(Arc::as_ptr);
+        let rehearsals = self.rehearsals.switches();
         if resources.is_none()
+            && rehearsals == before.rehearsals
             && has_same_faults
             && (&hosts, &control_groups, &api_faults) == (&before.hosts, &before.control_groups, &before.api_faults)
         {
             return;
         }
         let mut events = changes::of_api_faults(&before.api_faults, &api_faults, now_unix_ms);
+        events.extend(rehearsal::of_switches(&before.rehearsals, &rehearsals, now_unix_ms));
         let reported = faults.iter().flat_map(|report| &report.events);
         events.extend(
             reported.clone().filter(|event| event.at_unix_ms >= progress.last_fault_unix_ms).map(changes::of_fault),
@@ -254,12 +267,20 @@ impl Observer {
         if let Some(resources) = resources.as_ref().filter(|_| before.version > 0) {
             events.extend(changes::of_resources(&before.resources, resources, &hosts, now_unix_ms));
         }
-        let history = self.history();
-        events.retain(|event| history.latest(&event.subject).is_none_or(|latest| latest.state != event.state));
-        self.add(events, false);
+        self.add_new(events);
         let resources = resources.map_or_else(|| before.resources.clone(), Arc::new);
-        let view = View { version: before.version + 1, hosts, control_groups, resources, faults, api_faults };
+        let view =
+            View { version: before.version + 1, hosts, control_groups, resources, faults, api_faults, rehearsals };
         *self.view.lock() = Arc::new(view);
+    }
+
+    /// Leaves out the events that another node has recorded.
+    fn add_new(&self, mut events: Vec<Event>) {
+        if !events.is_empty() {
+            let history = self.history();
+            events.retain(|event| history.latest(&event.subject).is_none_or(|latest| latest.state != event.state));
+            self.add(events, false);
+        }
     }
 
     fn add(&self, events: Vec<Event>, is_unconfirmed: bool) {

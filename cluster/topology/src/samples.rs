@@ -1,7 +1,9 @@
-//! What changes every second: the requests of all front doors, the lag of replicas, and which servers run.
+//! What changes every second: the requests of front doors and load balancers, the lag of replicas, and which servers run.
 
 use crate::View;
+use crate::balancers::{self, BalancerRates};
 use crate::model::{Category, Host, Member, Resource, Role};
+use breakwater_balancer_contract::traffic::{NodeTraffic, TRAFFIC_GROUP, TrafficRequest};
 use breakwater_cache_contract::servers as cache;
 use breakwater_consensus::Groups;
 use breakwater_front::Front;
@@ -89,6 +91,9 @@ pub struct Samples {
     pub at_unix_ms: i64,
     /// None in the first round, which has nothing to compare with.
     pub traffic: Option<Vec<Traffic>>,
+    /// By the load balancer's id.
+    pub balancers: HashMap<String, BalancerRates>,
+    balancer_nodes: HashMap<NodeName, Vec<NodeTraffic>>,
     pub(crate) taken_at: Option<Instant>,
     nodes: HashMap<NodeName, NodeSample>,
     group_lags: HashMap<GroupId, Vec<(NodeName, u64)>>,
@@ -105,7 +110,7 @@ pub struct Samples {
 async fn call_all<T>(
     (transport, hosts): (&Transport, &[Host]),
     kinds: &[NodeKind],
-    (kind, request): (Kind, Option<Vec<u8>>),
+    (kind, group, request): (Kind, u64, Option<Vec<u8>>),
     decode: fn(&[u8]) -> Option<T>,
 ) -> HashMap<NodeName, T> {
     let Some(request) = request.map(Bytes::from) else { return HashMap::new() };
@@ -113,14 +118,14 @@ async fn call_all<T>(
     let hosts = hosts.iter().filter(|host| host.is_reachable && kinds.contains(&host.kind));
     let names: Vec<NodeName> = hosts.map(|host| host.name.clone()).collect();
     let responses = join_all(names.into_iter().map(|name| async move {
-        let response = transport.call(&name, kind, 0, request.clone(), deadline).await.ok()?;
+        let response = transport.call(&name, kind, group, request.clone(), deadline).await.ok()?;
         Some((name, decode(&response)?))
     }));
     responses.await.into_iter().flatten().collect()
 }
 
-fn engine_request(request: &impl Serialize, is_needed: bool) -> (Kind, Option<Vec<u8>>) {
-    (Kind::Engines, to_stored(request).ok().filter(|_| is_needed))
+fn engine_request(request: &impl Serialize, is_needed: bool) -> (Kind, u64, Option<Vec<u8>>) {
+    (Kind::Engines, 0, to_stored(request).ok().filter(|_| is_needed))
 }
 
 impl Samples {
@@ -137,8 +142,9 @@ impl Samples {
         let sql_request = engine_request(&sql::NodeRequest::Reports, has(Category::Database));
         let cache_request = engine_request(&cache::NodeRequest::Reports, has(Category::Cache));
         let dax_request = engine_request(&breakwater_dax_contract::NodeRequest::Running, has(Category::Dax));
-        let (nodes, databases, database_lags, caches, dax) = futures::join!(
-            call_all(peers, &[NodeKind::Control, NodeKind::Dynamo], (Kind::Sample, Some(Vec::new())), |response| {
+        let (kind, _, traffic_request) = engine_request(&TrafficRequest { account: None }, has(Category::Balancer));
+        let (nodes, databases, database_lags, caches, dax, balancer_nodes) = futures::join!(
+            call_all(peers, &[NodeKind::Control, NodeKind::Dynamo], (Kind::Sample, 0, Some(Vec::new())), |response| {
                 from_stored::<NodeSample>(response).ok()
             }),
             call_all(peers, &[NodeKind::Sql], sql_request, |response| match from_message(response) {
@@ -154,12 +160,21 @@ impl Samples {
                 _ => None,
             }),
             call_all(peers, &[NodeKind::Dax], dax_request, |response| from_message::<Vec<String>>(response).ok()),
+            call_all(peers, &[NodeKind::Compute], (kind, TRAFFIC_GROUP, traffic_request), |response| {
+                let response: breakwater_compute_contract::Response = from_message(response).ok()?;
+                from_message::<Vec<NodeTraffic>>(&response.ok()?).ok()
+            }),
         );
         let elapsed = previous.taken_at.map(|at| now - at).filter(|elapsed| *elapsed < AGE_MAX);
         let primaries = previous.caches.values().flatten().filter(|report| report.role == cache::Role::Primary);
         Samples {
             at_unix_ms,
             traffic: elapsed.map(|elapsed| traffic(&previous.nodes, &nodes, elapsed)),
+            balancers: match elapsed {
+                Some(elapsed) => balancers::rates(&previous.balancer_nodes, &balancer_nodes, elapsed),
+                None => HashMap::new(),
+            },
+            balancer_nodes,
             taken_at: Some(now),
             group_lags: nodes.values().flat_map(|node| node.lags.clone()).collect(),
             nodes,
@@ -192,7 +207,7 @@ impl Samples {
                 self.caches.contains_key(host) && !self.cache_report(resource, member).is_some_and(|r| r.is_running)
             }
             Category::Dax => self.dax.get(host).is_some_and(|running| !running.contains(id)),
-            Category::Control | Category::Table | Category::Instance | Category::Alarm => false,
+            Category::Control | Category::Table | Category::Instance | Category::Alarm | Category::Balancer => false,
         }
     }
 
@@ -211,7 +226,7 @@ impl Samples {
                 let report = self.cache_report(resource, member).filter(|report| report.reaches_primary)?;
                 Some(Lag::Bytes(self.earlier_offsets.get(&resource.id)?.saturating_sub(report.offset)))
             }
-            Category::Cache | Category::Dax | Category::Instance | Category::Alarm => None,
+            Category::Cache | Category::Dax | Category::Instance | Category::Alarm | Category::Balancer => None,
         }
     }
 }

@@ -1,17 +1,20 @@
 //! Reads the region's resources from this node's mirrors of the control store.
 
+use crate::balancers;
 use crate::model::{Access, Category, Member, Partition, Resource, Role};
+use breakwater_balancer_contract::balancers::LoadBalancer;
+use breakwater_balancer_contract::targets::TargetGroup;
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Engine};
 use breakwater_compute_contract::instances::{Instance, InstanceState, Tags};
 use breakwater_compute_contract::{self as compute, Resource as _};
 use breakwater_consensus::Groups;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord};
 use breakwater_dynamodb::tables::{self, PartitionRecord, TableRecord, TableStatus};
-use breakwater_meta::records::{LEADERS, LeaderRecord, from_stored, leader_key};
+use breakwater_meta::records::{LEADERS, LeaderRecord, NodeRecord, from_stored, leader_key};
 use breakwater_meta::{Entry, Mirror};
 use breakwater_resources::ResourceKind;
 use breakwater_sql_contract::DatabaseRecord;
-use breakwater_types::{GroupId, NodeName, Scope};
+use breakwater_types::{GroupId, NodeName, Region, Scope};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
@@ -21,6 +24,7 @@ const CONTROL_GROUPS: [(GroupId, &str); 3] =
     [(GroupId::META, "Control store"), (GroupId::AUDIT, "Audit events"), (GroupId::METRICS, "Metrics")];
 
 pub struct Sources {
+    pub region: Region,
     /// This node's Raft groups.
     pub groups: Arc<Groups>,
     /// On a control node, its mirror of tables has the records of all services.
@@ -60,13 +64,16 @@ pub(crate) struct Entries {
     caches: Vec<Arc<Entry>>,
     dax: Vec<Arc<Entry>>,
     instances: Vec<Arc<Entry>>,
+    balancers: Vec<Arc<Entry>>,
+    target_groups: Vec<Arc<Entry>>,
     alarms: Vec<Arc<Entry>>,
 }
 
 impl Entries {
-    pub fn fingerprints(&self) -> [(usize, u64); 7] {
-        let Entries { tables, leaders, databases, caches, dax, instances, alarms } = self;
-        [tables, leaders, databases, caches, dax, instances, alarms].map(|entries| fingerprint(entries))
+    pub fn fingerprints(&self) -> [(usize, u64); 9] {
+        let Entries { tables, leaders, databases, caches, dax, instances, balancers, target_groups, alarms } = self;
+        [tables, leaders, databases, caches, dax, instances, balancers, target_groups, alarms]
+            .map(|entries| fingerprint(entries))
     }
 }
 
@@ -88,6 +95,8 @@ impl Sources {
             caches: self.caches.scan_prefix(CACHES),
             dax: self.dax.scan_prefix(CLUSTERS),
             instances: self.ec2.mirror.scan_prefix(&compute::prefix(Instance::KIND, None)),
+            balancers: self.ec2.mirror.scan_prefix(&compute::prefix(LoadBalancer::KIND, None)),
+            target_groups: self.ec2.mirror.scan_prefix(&compute::prefix(TargetGroup::KIND, None)),
             alarms: self.alarms.scan_prefix(b""),
         }
     }
@@ -109,7 +118,7 @@ impl Sources {
         CONTROL_GROUPS.into_iter().filter_map(describe).collect()
     }
 
-    pub(crate) fn resources(&self, entries: &Entries) -> Vec<Resource> {
+    pub(crate) fn resources(&self, entries: &Entries, nodes: &[NodeRecord]) -> Vec<Resource> {
         let leaders = self.leaders();
         let tables = decoded(&entries.tables).flat_map(|table| table_and_indexes(&table, leaders.as_deref()));
         let mut all: Vec<Resource> = tables.collect();
@@ -117,6 +126,8 @@ impl Sources {
         all.extend(decoded(&entries.caches).filter_map(|record| self.cache(&record)));
         all.extend(decoded(&entries.dax).filter_map(|record| self.dax_cluster(&record)));
         all.extend(decoded(&entries.instances).filter_map(|record| self.instance(&record)));
+        let balancer = |record| balancers::resource(&self.ec2, &self.region, nodes, &record);
+        all.extend(decoded(&entries.balancers).map(balancer));
         all.extend(entries.alarms.iter().filter_map(|entry| (self.read_alarm)(entry)));
         all
     }

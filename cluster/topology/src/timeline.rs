@@ -43,6 +43,10 @@ pub enum EventKind {
     StandbyInSync,
     AlarmFiring,
     AlarmCleared,
+    /// Rehearsal mode was switched.
+    Rehearsal,
+    /// Rehearsal mode drew a delay.
+    Delay,
 }
 
 /// Texts that don't apply are empty. New fields go at the end.

@@ -5,6 +5,7 @@ from breakwater.client import AccessKey, ApiError, BreakwaterError, Client, Even
 from breakwater.faults import ActiveFault, Faults
 from breakwater.load import Call, HttpError, Load, Pause
 from breakwater.region import Region
+from breakwater.rehearsal import Delay, Rehearsal
 from breakwater.waiting import WaitTimeout, wait_for
 
 __all__ = [
@@ -15,6 +16,7 @@ __all__ = [
     "BreakwaterError",
     "Call",
     "Client",
+    "Delay",
     "Event",
     "Fault",
     "Faults",
@@ -23,6 +25,7 @@ __all__ = [
     "Load",
     "Pause",
     "Region",
+    "Rehearsal",
     "WaitTimeout",
     "wait_for",
 ]

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from breakwater import stacks
 from breakwater.client import AccessKey
 from breakwater.faults import Faults
+from breakwater.rehearsal import Rehearsal
 
 if TYPE_CHECKING:
     import boto3
@@ -141,6 +142,11 @@ class Account:
         """The availability zone in which an RDS instance's primary runs now."""
         response = self.retrying_client("rds").describe_db_instances(DBInstanceIdentifier=database)
         return response["DBInstances"][0]["AvailabilityZone"]
+
+    def rehearsal(self, *behaviours: str, scale: float | None = None, seed: int | None = None) -> Rehearsal:
+        """Makes the account fail as AWS does, with the default behaviours or the named ones, until the `with` block ends."""
+        __tracebackhide__ = True
+        return Rehearsal(self.region.client, self.id, behaviours, scale, seed)
 
     def reset(self) -> None:
         """Deletes all the account's resources."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from breakwater import AccessKey, Account, BreakwaterError, Faults, Region
+from breakwater import AccessKey, Account, BreakwaterError, Faults, Region, Rehearsal
 
 START_TIME = pytest.StashKey[float]()
 
@@ -22,9 +22,40 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         ("name", "NAME", "use the running region of this name"),
         ("endpoint", "URL", "use the region at this endpoint, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
         ("logs", "FOLDER", "copy the logs of the region's hosts there if a test has failed"),
+        ("rehearsal", "BEHAVIOURS", "switch rehearsal mode on in each new account, as with `default` or `default,names`"),
+        ("scale", "S", "the scale of rehearsal mode's delays"),
+        ("seed", "N", "the seed of rehearsal mode's delays"),
     ):
         group.addoption(f"--breakwater-{name}", metavar=value, help=description)
         parser.addini(f"breakwater_{name}", description)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    description = "switch rehearsal mode on in the test's new account, so that it fails as AWS does"
+    config.addinivalue_line("markers", f"breakwater_rehearsal(*behaviours, scale, seed): {description}")
+
+
+def _setting(config: pytest.Config, name: str) -> str | None:
+    return config.getoption(f"breakwater_{name}") or config.getini(f"breakwater_{name}") or None
+
+
+def _rehearse(request: pytest.FixtureRequest, account: Account, *behaviours: str, **options: Any) -> Rehearsal:
+    """The run's scale and seed apply unless `options` has others."""
+    __tracebackhide__ = True
+    scale, seed = _setting(request.config, "scale"), _setting(request.config, "seed")
+    defaults = {"scale": scale and float(scale), "seed": seed and int(seed)}
+    return account.rehearsal(*behaviours, **(defaults | options))
+
+
+@contextlib.contextmanager
+def _new_account(request: pytest.FixtureRequest, region: Region) -> Iterator[Account]:
+    """The account's deletion ends its rehearsal."""
+    with region.new_account() as account:
+        if marker := request.node.get_closest_marker("breakwater_rehearsal"):
+            _rehearse(request, account, *marker.args, **marker.kwargs)
+        elif behaviours := _setting(request.config, "rehearsal"):
+            _rehearse(request, account, *behaviours.replace(",", " ").split())
+        yield account
 
 
 def _open_region(config: pytest.Config) -> contextlib.AbstractContextManager[Region]:
@@ -65,16 +96,16 @@ def breakwater_region(request: pytest.FixtureRequest) -> Iterator[Region]:
 
 
 @pytest.fixture
-def breakwater_account(breakwater_region: Region) -> Iterator[Account]:
+def breakwater_account(request: pytest.FixtureRequest, breakwater_region: Region) -> Iterator[Account]:
     """A new account for this test, which `boto3.client()` and subprocesses use too."""
-    with breakwater_region.new_account() as account:
+    with _new_account(request, breakwater_region) as account:
         yield account
 
 
 @pytest.fixture(scope="module")
-def module_account(breakwater_region: Region) -> Iterator[Account]:
+def module_account(request: pytest.FixtureRequest, breakwater_region: Region) -> Iterator[Account]:
     """A new account that the tests of this module share."""
-    with breakwater_region.new_account() as account:
+    with _new_account(request, breakwater_region) as account:
         yield account
 
 
@@ -100,6 +131,17 @@ def faults(request: pytest.FixtureRequest, breakwater_region: Region) -> Iterato
     injected = Faults(lambda: breakwater_region.active_accounts[-1])
     yield injected
     injected.end_all()
+
+
+@pytest.fixture
+def rehearsal(request: pytest.FixtureRequest, breakwater_region: Region) -> Iterator[Rehearsal]:
+    """For this test, switches rehearsal mode on in the account that `boto3.client()` uses, which may be its module's."""
+    if not breakwater_region.active_accounts or "breakwater_account" in request.fixturenames:
+        request.getfixturevalue("breakwater_account")
+    marker = request.node.get_closest_marker("breakwater_rehearsal")
+    behaviours, options = (marker.args, marker.kwargs) if marker else ((), {})
+    with _rehearse(request, breakwater_region.active_accounts[-1], *behaviours, **options) as mode:
+        yield mode
 
 
 @pytest.hookimpl(hookwrapper=True)

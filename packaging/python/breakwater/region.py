@@ -13,6 +13,7 @@ from breakwater.account import Account
 from breakwater.client import AccessKey, BreakwaterError, Client, Event, Host
 from breakwater.faults import HostLock
 from breakwater.launcher import API_PORT, temporary_region
+from breakwater.rehearsal import Rehearsal
 from breakwater.waiting import wait_for
 
 DYNAMODB_PORT = 8000
@@ -92,6 +93,11 @@ class Region:
         """The account in which init hooks have run."""
         identity = Account(self, "", self.client.key).client("sts").get_caller_identity()
         return Account(self, identity["Account"], self.client.key)
+
+    def rehearsal(self, *behaviours: str, scale: float | None = None, seed: int | None = None) -> Rehearsal:
+        """As an account's `rehearsal`, for all accounts. Its end switches the mode off in all of them."""
+        __tracebackhide__ = True
+        return Rehearsal(self.client, "*", behaviours, scale, seed)
 
     def hosts(self) -> list[Host]:
         return self.client.describe_hosts()

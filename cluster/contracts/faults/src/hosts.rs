@@ -169,6 +169,8 @@ pub enum Order {
     AwaitFrontDoors { present: Vec<String>, absent: Vec<String> },
     /// Does nothing, so that the node gets the current report.
     Refresh,
+    /// Returns once each reachable node has this change of a switch of rehearsal mode. Without a time, it is the removal.
+    AwaitRehearsal { account: Option<AccountId>, changed_unix_ms: Option<i64> },
 }
 
 /// A fault that an order has injected.

@@ -3,6 +3,7 @@
 use super::RegionArgs;
 use super::api_faults::ApiOptions;
 use super::output::say;
+use super::rehearsal::RehearsalMode;
 use crate::chaos::{self, Action};
 use crate::faults::ledger::{Ledger, ResourceFault};
 use crate::faults::{self, CHAOS, resources};
@@ -12,8 +13,9 @@ use anyhow::{Context, Result, bail, ensure};
 use breakwater_faults_contract::api::Effect;
 use breakwater_faults_contract::hosts::{FaultKind, INSTANCE_PREFIX};
 use breakwater_types::AccountId;
-use clap::Args;
 use clap::builder::PossibleValue;
+use clap::{Args, Subcommand};
+use std::ffi::OsString;
 use std::time::Duration;
 
 /// Actions whose target is not a host.
@@ -31,10 +33,25 @@ const FILL_DISK: &str = "fill-disk";
 const RANDOM_SECONDS: u64 = 60;
 
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub struct Chaos {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    fault: Fault,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Makes the region, or one account, fail as AWS does. Otherwise its failures are gentler.
+    Rehearsal(RehearsalMode),
+}
+
+#[derive(Args)]
+struct Fault {
     /// What to do with the target.
-    #[arg(value_parser = actions())]
-    action: String,
+    #[arg(value_parser = actions(), required = true)]
+    action: Option<String>,
     /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
     /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale and
     /// throttle take a table, split and move take TABLE or TABLE/PARTITION, and random takes no target.
@@ -179,27 +196,62 @@ fn actions() -> Vec<PossibleValue> {
     of_hosts.chain(others).collect()
 }
 
+/// Moves the options of the region from directly after `chaos` to before it. After any argument, clap takes the name
+/// of a subcommand for a value, as it must for a table of that name.
+pub fn with_region_options_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let length = |argument: &OsString| match argument.to_str()? {
+        "--name" | "--root" => Some(2),
+        option => (option == "--docker" || option.starts_with("--name=") || option.starts_with("--root=")).then_some(1),
+    };
+    let after_options = |mut position: usize| {
+        while let Some(length) = arguments.get(position).and_then(length) {
+            position += length;
+        }
+        position
+    };
+    let command = after_options(1);
+    let end = after_options(command + 1);
+    if let Some(moved) = arguments.get_mut(command..end).filter(|moved| moved[0] == "chaos") {
+        moved.rotate_left(1);
+    }
+    arguments
+}
+
 impl Chaos {
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let region = args.existing()?;
+        match &self.command {
+            Some(Command::Rehearsal(mode)) => mode.run(&region),
+            None => self.fault.run(region),
+        }
+    }
+}
+
+impl Fault {
+    /// It is required unless there is a subcommand.
+    fn action(&self) -> &str {
+        self.action.as_deref().unwrap_or_default()
+    }
+
+    fn run(&self, region: Region) -> Result<()> {
         let target = self.target.as_deref();
-        if let Some(ms) = self.ms.filter(|_| ![STALE, SLOW, DELAY].contains(&self.action.as_str())) {
-            bail!("{} takes one target: unexpected argument {ms}", self.action);
+        if let Some(ms) = self.ms.filter(|_| ![STALE, SLOW, DELAY].contains(&self.action())) {
+            bail!("{} takes one target: unexpected argument {ms}", self.action());
         }
         let options = &self.table_options;
-        options.check(&self.action)?;
+        options.check(self.action())?;
         let account = options.account.as_ref();
-        let names_resource = [SPLIT, MOVE, THROTTLE, STALE, ERRORS, DELAY].contains(&self.action.as_str())
+        let names_resource = [SPLIT, MOVE, THROTTLE, STALE, ERRORS, DELAY].contains(&self.action())
             || target.is_some_and(|target| target.contains(':') && !target.starts_with(INSTANCE_PREFIX))
-            || (self.action == RANDOM && self.table.is_some());
-        ensure!(account.is_none() || names_resource, "{} doesn't take --account with this target", self.action);
+            || (self.action() == RANDOM && self.table.is_some());
+        ensure!(account.is_none() || names_resource, "{} doesn't take --account with this target", self.action());
         self.check_api_options()?;
         let inject = |effect| self.api_options.inject(&region, target, effect, options.account.clone(), self.seconds);
         let ms = |example: &str| {
-            let example = region.hints.command(&format!("chaos {} {example}", self.action));
-            self.ms.with_context(|| format!("{} needs a target and milliseconds, as in {example}", self.action))
+            let example = region.hints.command(&format!("chaos {} {example}", self.action()));
+            self.ms.with_context(|| format!("{} needs a target and milliseconds, as in {example}", self.action()))
         };
-        match self.action.as_str() {
+        match self.action() {
             ERRORS => inject(self.api_options.error_effect()),
             DELAY => inject(Effect::Delay { ms: ms("s3 500")? }),
             SLOW => slow(&region, target.unwrap_or_default(), account, ms("az-b 100")?),
@@ -218,7 +270,7 @@ impl Chaos {
     }
 
     fn check_api_options(&self) -> Result<()> {
-        let action = self.action.as_str();
+        let action = self.action();
         if let Some(option) = self.api_options.given_filter().filter(|_| ![ERRORS, DELAY].contains(&action)) {
             bail!("{action} doesn't take {option}");
         }

@@ -70,6 +70,7 @@ impl ShowStatus {
         loop {
             let mut status = if self.watch { Status::gather(&region) } else { settled(&region) };
             status.faults = faults::list(&region, &status);
+            status.rehearsals = faults::rehearsal::list(&region, &status);
             // After the hosts: `up --init` publishes its progress before it starts them.
             status.problems.extend(init_hooks::problem(&region));
             if self.json {

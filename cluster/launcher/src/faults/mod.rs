@@ -10,6 +10,7 @@ pub mod ledger;
 mod orders;
 mod random;
 mod reconcile;
+pub mod rehearsal;
 pub mod resources;
 
 use crate::{Host, Region, Status};

@@ -31,6 +31,9 @@ pub fn carry_out(region: &Region, order: Order) -> Result<Vec<String>> {
             api::wait_for_front_doors(region, &present, &absent).map(|()| Vec::new())
         }
         Order::Refresh => Ok(Vec::new()),
+        Order::AwaitRehearsal { account, changed_unix_ms } => {
+            super::rehearsal::wait_for_nodes(region, account.as_ref(), changed_unix_ms).map(|()| Vec::new())
+        }
     }
 }
 

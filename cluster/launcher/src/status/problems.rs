@@ -164,7 +164,7 @@ impl Status {
         let reachable = hosts.iter().filter(|host| host.is_reached());
         problems.extend(reachable.flat_map(|host| &host.region_problems).cloned().collect::<BTreeSet<_>>());
         problems.extend(groups(&hosts).iter().filter_map(GroupHealth::problem));
-        Status { warnings: delays(&hosts), hosts, problems, faults: Vec::new() }
+        Status { warnings: delays(&hosts), hosts, problems, faults: Vec::new(), rehearsals: Vec::new() }
     }
 }
 

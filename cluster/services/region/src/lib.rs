@@ -1,4 +1,5 @@
-//! The region's own API, `breakwater`: faults, hosts, the timeline and accounts. `docs/reference/region-api.md` describes it.
+//! The region's own API, `breakwater`: faults, hosts, rehearsal mode, the timeline and accounts.
+//! `docs/reference/region-api.md` describes it.
 //!
 //! This crate must not: apply a fault itself. It sends orders to the fault controller, and stores the faults of calls.
 //!
@@ -18,6 +19,7 @@ mod faults;
 mod hosts;
 mod inject;
 mod plan;
+pub mod rehearsal;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -81,6 +83,9 @@ const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<faults::ClearFaults>(),
     entry::<hosts::RestoreHosts>(),
     entry::<hosts::DescribeHosts>(),
+    entry::<rehearsal::EnableRehearsal>(),
+    entry::<rehearsal::DisableRehearsal>(),
+    entry::<rehearsal::GetRehearsal>(),
     entry::<timeline::GetTimeline>(),
     entry::<accounts::CreateAccount>(),
     entry::<accounts::ResetAccount>(),
@@ -101,6 +106,7 @@ const SERVICE: Service<Context> = Service {
 pub fn start(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
     let ctx = Arc::new(Context { platform: platform.clone(), parts });
     platform.mount(&SERVICE, &ctx);
+    platform.tasks.spawn(rehearsal::ExpireDelays(platform.delays.clone()));
     ctx
 }
 

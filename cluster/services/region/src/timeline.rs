@@ -4,6 +4,7 @@ use crate::access::account_arn;
 use crate::{Context, decode, seconds};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_faults_contract::hosts::Order;
+use breakwater_topology::rehearsal;
 use breakwater_topology::timeline::Event;
 use breakwater_types::AccountId;
 use serde::Deserialize;
@@ -58,6 +59,7 @@ impl Operation for GetTimeline {
         let is_listed = |event: &&Arc<Event>| {
             let is_visible = account.is_none()
                 || visible.contains(event.resource.as_str())
+                || account.as_ref().is_some_and(|account| rehearsal::concerns(event, account))
                 || (sees_hosts && event.resource.is_empty());
             is_visible && times.contains(&seconds(event.at_unix_ms))
         };
@@ -67,7 +69,7 @@ impl Operation for GetTimeline {
                 "Kind": event.kind,
                 "Text": event.text,
                 "Hosts": if sees_hosts { event.hosts.as_slice() } else { &[] },
-                "Source": event.source,
+                "Source": if sees_hosts || !event.resource.is_empty() { event.source.as_str() } else { "" },
             })
         };
         let mut events: Vec<Value> =

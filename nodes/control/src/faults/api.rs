@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the faults that this node's front door has to apply.
 pub fn serve(platform: &Platform, region_api: &Arc<Context>, pages: &Pages) -> Arc<ApiFaults> {
@@ -25,7 +25,7 @@ pub fn serve(platform: &Platform, region_api: &Arc<Context>, pages: &Pages) -> A
 }
 
 /// The operator may see the internal cause.
-fn reason(e: AwsError) -> String {
+pub(super) fn reason(e: AwsError) -> String {
     e.cause.map_or_else(|| e.message.into_owned(), String::from)
 }
 

@@ -1,4 +1,6 @@
-//! This node's part in injected faults: the operator's actions on API faults, and the link to the fault controller.
+//! This node's part in injected faults: the operator's actions on API faults and rehearsal mode, and the link to the
+//! fault controller.
 
 pub mod api;
 pub mod controller;
+pub mod rehearsal;

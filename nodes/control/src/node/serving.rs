@@ -107,13 +107,17 @@ pub async fn open_front(
     let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
     base.controller.serve(pages);
     let api_faults = faults::api::serve(platform, &region_api, pages);
+    faults::rehearsal::serve(platform, &region_api, pages);
     let mut built = None;
     pages.register(|registry| {
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
         let minute = base.tables.minute.get_or_init(Arc::default).clone();
+        let delayed = identities.delayed.clone();
         let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
             .ready(move || ready.is_ready())
             .faults(api_faults)
+            .rehearsals(platform.rehearsals.clone())
+            .key_check(move |call, service| delayed.check_access_key(call, service))
             .web(web)
             .usage(Arc::new(CallCounter::start(platform, settings, minute, identities.usages.clone())))
             .route(readiness::READY_PATH, Readiness::route(&common.run_dir, pages))
