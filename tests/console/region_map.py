@@ -28,6 +28,11 @@ return {
     from: one.dataset.from, to: one.dataset.to, lag: one.textContent, broken: one.classList.contains("broken")})),
   traffic: Object.fromEntries(all("[data-service]", document.getElementById("map") ?? document.head).map(row =>
     [row.dataset.service, all("td:not(.spark)", row).map(cell => cell.textContent)])),
+  balancers: Object.fromEntries(all("[data-balancer]").map(row =>
+    [row.querySelector("th").textContent, all("td:not(.spark)", row).map(cell => cell.textContent)])),
+  targets: all("[data-target-of]").map(one => ({
+    of: one.dataset.targetOf, id: one.textContent, state: one.dataset.state, zone: one.closest(".cell").dataset.zone})),
+  stalls: all("[data-stall]").map(one => one.dataset.host),
   timeline: all("#map-timeline > [data-kind]").reverse().map(row => ({
     kind: row.dataset.kind, at: row.querySelector("time").dateTime, text: row.lastChild.textContent})),
   buttons: all("#map [data-action], #map [data-menu]").map(one => one.getAttribute("aria-label")),

@@ -5,11 +5,12 @@ from ec2_lab import poll
 from fis_lab import LONG_DURATION, experiments_of, target
 from identities import allow
 from selenium.common.exceptions import WebDriverException
+from selenium.webdriver.common.by import By
 
 
-def test_an_experiment_is_shown_with_its_actions_and_targets(at, session, person, account):
+def test_an_experiment_is_shown_with_its_actions_targets_and_effect(at, session, person, account):
     def state():
-        """It doesn't reload, since the page reloads itself."""
+        """It doesn't reload, since the page updates itself."""
         try:
             return at.text("#state")
         except WebDriverException:
@@ -28,5 +29,10 @@ def test_an_experiment_is_shown_with_its_actions_and_targets(at, session, person
 
     assert [row[:3] for row in at.rows("#actions")] == [["<i>fault</i>", action_id, "stopped"]]
     assert at.rows("#targets") == [["<b>own</b>", role]]
+    charts = at.driver.find_elements(By.CSS_SELECTOR, "#effect [data-chart]")
+    at.driver.execute_script("arguments[0].scrollIntoView()", charts[1])
+    poll("the action's mark on the chart of errors", lambda: "fault" in charts[1].text)
+    assert "Errors of load balancers" in charts[1].text
+    assert any("throttling errors in 1 % of sns Publish calls" in row[1] for row in at.rows("#effect-events"))
     at.follow("Experiments")
     assert [experiment.id, template_id, "stopped", "Experiment stopped by user."] in [row[:4] for row in at.rows("#experiments")]

@@ -171,6 +171,21 @@ def test_a_host_that_hangs_is_shown_and_restored(open_map, button, undo):
     page.until("the steps", lambda state: has_rows(rows_since(state, before), *steps))
 
 
+def test_a_stall_looks_different_from_an_injected_fault(own, open_map):
+    page, host = open_map(), "kms-node-c1"
+    before = page.until_healthy()
+    [pid] = [one["pid"] for one in json.loads(own.run("status", "--json"))["hosts"] if one["name"] == host]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        state = page.until("the stall", lambda state: has_rows(rows_since(state, before), "without an injected fault"))
+        assert host in state["stalls"] and "no fault was injected" in state["summary"]
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    page.until_healthy()
+    page.press(f"Pause {host}")
+    page.until("the fault", lambda state: state["hosts"][host] == "down" and host not in state["stalls"])
+
+
 def test_the_timeline_is_recorded_without_an_open_map_and_markup_stays_text(own, open_map):
     cloudwatch, table = own.client("cloudwatch"), name("table")
     create(own.dynamodb(), table)

@@ -1,7 +1,7 @@
 // Time series charts, drawn by uPlot. Labels come from users, so they are only ever set as text.
 //
 //   const chart = Charts.create(element, {title, unit, height, stacked, min, max, thresholds: [{label, value}], onZoom});
-//   chart.update({from, to, times, series: [{label, values}], faults: [{start, end, label}], unit, thresholds, detail});
+//   chart.update({from, to, times, series: [{label, values}], faults: [{start, end, label, is_stall}], unit, thresholds, detail});
 //
 // Times are Unix seconds and are shown in UTC. A value of null is a gap; undefined is skipped without one. A fault
 // whose end is null still lasts. Units are CloudWatch's.
@@ -226,16 +226,21 @@ const Charts = (() => {
     }
 
     drawFaults(plot) {
+      this.drawPeriods(plot, this.data.faults.filter(fault => fault.is_stall), "--faint");
+      this.drawPeriods(plot, this.data.faults.filter(fault => !fault.is_stall), "--fault");
+    }
+
+    drawPeriods(plot, periods, colour) {
       const {ctx, bbox} = plot;
       const pixel = uPlot.pxRatio;
       const [areas, bars] = [new Path2D(), new Path2D()];
-      for (const fault of this.data.faults) {
+      for (const fault of periods) {
         const [left, right] = this.edges(plot, fault, true);
         areas.rect(left, bbox.top, Math.max(right - left, 3 * pixel), bbox.height);
         bars.rect(left - pixel, bbox.top + bbox.height, Math.max(right - left, 3 * pixel) + 2 * pixel, 4 * pixel);
       }
       ctx.save();
-      ctx.fillStyle = variable("--fault");
+      ctx.fillStyle = variable(colour);
       ctx.fill(bars);
       ctx.globalAlpha = 0.18;
       ctx.fill(areas);
@@ -292,7 +297,9 @@ const Charts = (() => {
         this.latest[n].textContent = format(values.findLast(value => value != null), this.unit);
       });
       this.faultCount.hidden = faults.length === 0;
-      this.faultCount.replaceChildren(element("i", "swatch fault"), faults.length === 1 ? "1 fault" : `${faults.length} faults`);
+      const stalls = faults.filter(fault => fault.is_stall).length;
+      const key = (number, noun) => (number ? [element("i", `swatch ${noun}`), `${number} ${noun}${number === 1 ? "" : "s"}`] : []);
+      this.faultCount.replaceChildren(...key(faults.length - stalls, "fault"), ...key(stalls, "stall"));
       this.faultCount.title = faults.slice(0, TOOLTIP_FAULTS_MAX).map(fault => fault.label).join("\n");
     }
 
@@ -312,7 +319,7 @@ const Charts = (() => {
       const rows = present.slice(0, TOOLTIP_SERIES_MAX).map(series => row(this.swatch(series), series.label, format(series.values[idx], this.unit)));
       if (present.length > rows.length) rows.push(element("p", "faint", `and ${present.length - rows.length} more`));
       if (present.length > 0) rows.unshift(element("p", "faint", `${formatTime(this.data.times[idx])} UTC`));
-      rows.push(...faults.map(fault => row(element("i", "swatch fault"), fault.label, formatTime(fault.start).slice(11))));
+      rows.push(...faults.map(fault => row(element("i", `swatch ${fault.is_stall ? "stall" : "fault"}`), fault.label, formatTime(fault.start).slice(11))));
       this.tooltip.replaceChildren(...rows);
       this.tooltip.hidden = false;
       const [x, width] = [plot.over.offsetLeft + left, this.tooltip.offsetWidth];

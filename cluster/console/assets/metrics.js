@@ -6,6 +6,7 @@
   const REFRESH_MS = 20_000;
   const HIGH_RESOLUTION_REFRESH_MS = 5_000;
   const CARDS_REFRESH_MS = 30_000;
+  const PROGRESS_REFRESH_MS = 2_000;
   const TIMEOUT_MS = 15_000;
   const RANGE_MIN_S = 30;
 
@@ -20,7 +21,7 @@
   function readView() {
     const query = new URLSearchParams(location.search);
     const seconds = name => (/^[1-9]\d{0,9}$/.test(query.get(name)) && query.get(name) < 2 ** 32 ? Number(query.get(name)) : null);
-    view = {range: seconds("range") ?? Number(toolbar.dataset.range), to: seconds("to")};
+    view = {range: seconds("range") ?? Number(toolbar.dataset.range), to: seconds("to") ?? (query.has("range") ? null : Number(toolbar.dataset.to) || null)};
     faults = null;
     for (const button of buttons) button.setAttribute("aria-pressed", !view.to && Number(button.value) === view.range);
     toolbar.querySelector("span").textContent = view.to
@@ -92,7 +93,7 @@
       const body = JSON.stringify({...requested, queries, sample, needsAlarms, needsUnit: !panel.unit});
       const data = await request("metric-data", {method: "POST", headers: {"x-console-token": toolbar.dataset.token}, body});
       now = data.now;
-      const marked = await readFaults(data);
+      const marked = [...JSON.parse(toolbar.dataset.marks), ...(await readFaults(data))];
       if (requested !== view) return;
       panel.unit ??= data.unit;
       if (needsAlarms) Object.assign(panel, {thresholds: data.thresholds, alarmsOf: requested});
@@ -127,6 +128,8 @@
     const outline = root => JSON.stringify([cards(root).length, [...root.querySelectorAll("[data-chart]")].map(one => one.dataset.chart)]);
     if (outline(page) !== outline(document)) return location.reload();
     const current = cards(page);
+    toolbar.dataset.marks = page.getElementById("time-range")?.dataset.marks ?? "[]";
+    if (!page.getElementById("updates-cards")) clearInterval(cardsTimer);
     cards(document).forEach((card, n) => {
       if (!card.isEqualNode(current[n]) && !card.contains(document.activeElement)) card.replaceWith(current[n]);
     });
@@ -152,5 +155,6 @@
   addEventListener("popstate", readView);
   readView();
   setInterval(refresh, 500);
-  if (document.getElementById("updates-cards")) setInterval(refreshCards, CARDS_REFRESH_MS);
+  const updates = document.getElementById("updates-cards");
+  const cardsTimer = updates && setInterval(refreshCards, "often" in updates.dataset ? PROGRESS_REFRESH_MS : CARDS_REFRESH_MS);
 })();

@@ -28,6 +28,7 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("map/map.js"),
     asset!("map/panels.js"),
     asset!("map/region.js"),
+    asset!("map/traffic.js"),
     asset!("metrics.js"),
     asset!("style.css"),
     asset!("upload.js"),

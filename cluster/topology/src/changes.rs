@@ -4,7 +4,7 @@
 
 use crate::model::{Category, Host, Resource, Role};
 use crate::timeline::{Event, EventKind};
-use breakwater_faults_contract::api::ApiFault;
+use breakwater_faults_contract::api::{ApiFault, Effect};
 use breakwater_faults_contract::hosts::FaultEvent;
 use breakwater_types::NodeName;
 use std::collections::HashMap;
@@ -45,15 +45,22 @@ pub(crate) fn of_api_faults(before: &[ApiFault], after: &[ApiFault], now_unix_ms
     let is_in = |list: &[ApiFault], fault: &ApiFault| list.iter().any(|other| subject(other) == subject(fault));
     let started = after.iter().filter(|fault| !is_in(before, fault)).map(|fault| Event {
         state: "active".to_owned(),
+        resource: resource_of(fault),
         source: fault.source.clone(),
         ..Event::new(fault.started_unix_ms, EventKind::Fault, subject(fault), fault.to_string())
     });
     let ended = before.iter().filter(|fault| !is_in(after, fault)).map(|fault| {
         let at_unix_ms = fault.ends_unix_ms.map_or(now_unix_ms, |end| end.min(now_unix_ms));
         let event = Event::new(at_unix_ms, EventKind::Undo, subject(fault), format!("end of {fault}"));
-        Event { state: "ended".to_owned(), ..event }
+        Event { state: "ended".to_owned(), resource: resource_of(fault), ..event }
     });
     started.chain(ended).collect()
+}
+
+/// An account sees its scenarios on its timeline.
+fn resource_of(fault: &ApiFault) -> String {
+    let account = fault.account.as_ref().filter(|_| matches!(fault.effect, Effect::Outage { .. }));
+    account.map(crate::rehearsal::account_resource).unwrap_or_default()
 }
 
 pub(crate) fn of_resources(before: &[Resource], after: &[Resource], hosts: &[Host], now_unix_ms: i64) -> Vec<Event> {

@@ -12,6 +12,7 @@
 pub mod api_faults;
 pub mod balancers;
 mod changes;
+mod impairments;
 mod liveness;
 pub mod model;
 pub mod observer;

@@ -5,9 +5,10 @@ use crate::model::{Host, Resource};
 use crate::samples::{AGE_MAX, Samples};
 use crate::sources::{Sources, fingerprint};
 use crate::timeline::{Event, EventKind, History, Timeline};
-use crate::{changes, rehearsal};
+use crate::{changes, impairments, rehearsal};
 use breakwater_faults_contract::api::{self, ApiFault};
 use breakwater_faults_contract::hosts::{FaultController, Report};
+use breakwater_faults_contract::impairments::ImpairmentRecord;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
 use breakwater_net::idle;
@@ -47,6 +48,8 @@ pub struct View {
     pub faults: Option<Arc<Report>>,
     pub api_faults: Vec<ApiFault>,
     pub rehearsals: Vec<Rehearsal>,
+    /// Those that are active.
+    pub impairments: Vec<ImpairmentRecord>,
 }
 
 pub struct Observer {
@@ -248,7 +251,9 @@ impl Observer {
         let api_faults: Vec<ApiFault> = api_faults.cloned().collect();
         let has_same_faults = faults.as_ref().map(Arc::as_ptr) == before.faults.as_ref().map(Arc::as_ptr);
         let rehearsals = self.rehearsals.switches();
+        let impairments = impairments::active(&self.rehearsals, now_unix_ms);
         if resources.is_none()
+            && impairments == before.impairments
             && rehearsals == before.rehearsals
             && has_same_faults
             && (&hosts, &control_groups, &api_faults) == (&before.hosts, &before.control_groups, &before.api_faults)
@@ -256,6 +261,7 @@ impl Observer {
             return;
         }
         let mut events = changes::of_api_faults(&before.api_faults, &api_faults, now_unix_ms);
+        events.extend(impairments::events(&before.impairments, &impairments, now_unix_ms));
         events.extend(rehearsal::of_switches(&before.rehearsals, &rehearsals, now_unix_ms));
         let reported = faults.iter().flat_map(|report| &report.events);
         events.extend(
@@ -270,7 +276,7 @@ impl Observer {
         self.add_new(events);
         let resources = resources.map_or_else(|| before.resources.clone(), Arc::new);
         let view =
-            View { version: before.version + 1, hosts, control_groups, resources, faults, api_faults, rehearsals };
+            View { version: before.version + 1, impairments, hosts, control_groups, resources, faults, api_faults, rehearsals };
         *self.view.lock() = Arc::new(view);
     }
 

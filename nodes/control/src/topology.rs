@@ -24,6 +24,7 @@ pub fn start(
         breakwater_dax::Context::TAGGED_KINDS,
     ];
     let sources = Sources {
+        region: platform.region.clone(),
         groups: groups.clone(),
         tables: tables.clone(),
         databases: rds.hosts.databases.clone(),
@@ -37,8 +38,9 @@ pub fn start(
     Observer::start(platform, sources, fault_controller)
 }
 
+/// An alarm that scales in fires whenever its application is idle, which is no problem.
 fn read_alarm(entry: &Entry) -> Option<Resource> {
-    let alarm: Alarm = from_stored(&entry.value).ok()?;
+    let alarm = from_stored::<Alarm>(&entry.value).ok().filter(|alarm| !alarm.only_scales_in())?;
     let arn = ALARM.arn(&alarm.scope, &alarm.name).as_str().to_owned();
     let access = Access {
         account: alarm.scope.account,

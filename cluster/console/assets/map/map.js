@@ -11,6 +11,8 @@
   const BUTTON_TIMEOUT_MS = 15000;
   // A table keeps its row this long after its last request.
   const ACTIVE_FOR_MS = 10000;
+  // A load balancer or target counts as failing this long after its last error, so that rare errors don't flicker.
+  const FAILING_FOR_MS = 5000;
 
   const byId = id => document.getElementById(id);
   const [root, menu, connection] = [byId("map"), byId("map-menu"), byId("map-connection")];
@@ -18,8 +20,9 @@
   const legend = html("p", {class: "key"},
     html("span", {}, html("i", {class: "leads"}), "leader of a partition"), html("span", {}, html("i"), "follower"),
     html("span", {}, html("b"), "replication, with its lag"), html("span", {}, html("b", {class: "broken"}), "interrupted"));
-  const view = {console: root.dataset.console, live: {}, filter: "", expanded: new Set()};
+  const view = {console: root.dataset.console, live: {}, rates: {}, failing: [], filter: "", expanded: new Set()};
   const activeAt = new Map();
+  const failedAt = new Map();
   let [region, links, faults, version, message, drawn, respondedAt] = [null, [], [], "", null, "", performance.now()];
 
   function render() {
@@ -30,7 +33,7 @@
     const layout = MapRegion.layOut(region, view);
     grid.style.setProperty("--zones", region.zones.length);
     show(grid, layout.elements);
-    MapPanels.summary(region, message, view.console);
+    MapPanels.summary(region, message, view);
     links = layout.links;
     MapLines.draw(overlay, grid, links);
   }
@@ -40,13 +43,20 @@
     for (const id of Object.keys(data.live)) activeAt.set(id, now);
     for (const [id, at] of activeAt) if (now - at > ACTIVE_FOR_MS) activeAt.delete(id);
     view.live = Object.fromEntries([...activeAt.keys()].map(id => [id, data.live[id] ?? []]));
+    view.rates = data.balancers?.rates ?? {};
+    for (const [id, rates] of Object.entries(view.rates)) {
+      const all = [[id, rates], ...Object.entries(rates.targets).map(([target, own]) => [`${id}/${target}`, own])];
+      for (const [key, {errors_per_s: errors}] of all) if (errors > 0) failedAt.set(key, now);
+    }
+    for (const [key, at] of failedAt) if (now - at > FAILING_FOR_MS) failedAt.delete(key);
+    view.failing = [...failedAt.keys()];
     version = data.version;
     if (data.region) {
       [region, faults] = [data.region, data.faults ?? []];
       MapPanels.timeline(data.timeline);
     }
     render();
-    MapPanels.traffic(data.traffic, faults);
+    MapTraffic.update(data, region, faults);
     respondedAt = now;
     root.dataset.node = data.node ?? "";
     root.classList.remove("stale");

@@ -4,6 +4,7 @@
 const MapRegion = (() => {
   const {html, classes, count, middleCut, icon} = MapDom;
   const LANES = [
+    {kind: "balancer", title: "Load balancers", page: "detail?type=AWS::ElasticLoadBalancingV2::LoadBalancer&id="},
     {kind: "control", hosts: "control", title: "Control plane"},
     {kind: "table", hosts: "dynamo", title: "Tables", noun: "table", page: "table?name="},
     {kind: "database", hosts: "sql", title: "Databases", noun: "database", page: "database?name="},
@@ -17,6 +18,7 @@ const MapRegion = (() => {
   const ROWS_MAX = 6;
   const EXPANDED_ROWS_MAX = 200;
   const INSTANCES_MAX = 8;
+  const TARGETS_MAX = 2;
   const MARKS_MAX = 10;
   const SEVERITY = {bad: 2, warn: 1};
 
@@ -116,7 +118,7 @@ const MapRegion = (() => {
 
   // Resources with problems or requests get the rows. They stay in the order of their names, so rows don't jump.
   function choose(resources, view, limit) {
-    const weight = resource => 4 * (SEVERITY[resource.status?.[0]] ?? 0) + 2 * (resource.id in view.live) + Boolean(resource.page);
+    const weight = resource => 4 * (SEVERITY[resource.status?.[0]] ?? 0) + 2 * (resource.id in view.live || view.rates[resource.id]?.requests_per_s > 0) + Boolean(resource.page);
     const all = families(resources).map(members => ({members, weight: Math.max(...members.map(weight))}));
     const rows = new Set();
     for (const family of all.toSorted((a, b) => b.weight - a.weight)) {
@@ -132,10 +134,39 @@ const MapRegion = (() => {
     return {tag: href ? "a" : "span", attributes: {href: href || null, title}};
   }
 
+  function describeRates({requests_per_s: requests, errors_per_s: errors, latency_ms: ms}) {
+    const {rate, latency} = MapTraffic;
+    return [`${rate(requests)}/s`, errors > 0 && `${rate(errors)} failed`, errors === 0 && ms != null && latency(ms)].filter(Boolean).join(" · ");
+  }
+
+  // A load balancer's targets in one zone. An address is shown in the first zone.
+  function targetChips(region, resource, zone, view) {
+    const rates = ({id, port}) => view.rates[resource.id]?.targets[`${id}:${port}`];
+    const isFailing = ({id, port}) => view.failing.includes(`${resource.id}/${id}:${port}`);
+    const isOut = target => rates(target)?.is_in_service === false;
+    const chipOf = (targets, content, words) => {
+      const state = targets.some(isFailing) ? "failing" : targets.every(isOut) ? "off" : "serving";
+      return html("span", {class: `chip node target ${state}`, role: "img", title: words, "aria-label": words, "data-target-of": resource.name,
+        "data-state": state}, content);
+    };
+    const here = (resource.targets ?? []).filter(target => (target.zone ?? region.zones[0]) === zone);
+    if (here.length > TARGETS_MAX) {
+      const serving = here.filter(target => !isOut(target)).length;
+      return chipOf(here, `${serving} of ${here.length} targets`, `${serving} of ${here.length} targets in service, ${here.filter(isFailing).length} with errors`);
+    }
+    return here.map(target => {
+      const state = isOut(target) ? "not in service" : rates(target) && describeRates(rates(target));
+      return chipOf([target], middleCut(target.id), [`${target.id}, port ${target.port}`, state].filter(Boolean).join(": "));
+    });
+  }
+
   function rowLabel(resource, lane, view) {
+    const rates = view.rates[resource.id];
+    const isFailing = view.failing.includes(resource.id);
+    const traffic = rates && (isFailing || !resource.status) && [isFailing ? "bad" : null, describeRates(rates)];
     const {tag, attributes} = nameOf(resource, lane, view);
     const partitions = resource.kind === "table" && count(resource.partitions, "partition");
-    const [tone, words] = resource.status ?? [null, [resource.account, resource.note || partitions].filter(Boolean).join(" · ")];
+    const [tone, words] = traffic || resource.status || [null, [resource.account, resource.note || partitions].filter(Boolean).join(" · ")];
     return html("div", {class: classes("label", resource.parent && "child"), "data-name": resource.name},
       html(tag, attributes, middleCut(resource.name)), words !== "" && html("small", {class: tone}, words));
   }
@@ -181,14 +212,16 @@ const MapRegion = (() => {
     const hasToggle = rest.length > 0 || (isExpanded && resources.length > ROWS_MAX);
     const card = (zone, host) => {
       const isHere = member => (host ? member.host === host.name : member.zone === zone);
-      const slot = resource => html("div", {class: "slot"}, resource.members.filter(isHere).map(member => chip(resource, member, view.live)));
+      const slot = resource => html("div", {class: "slot"},
+        lane.kind === "balancer" ? targetChips(region, resource, zone, view) : resource.members.filter(isHere).map(member => chip(resource, member, view.live)));
       const state = host && (host.down ? "down" : host.faults.length ? "degraded" : "up");
-      return html("div", {class: "host", "data-host": host?.name, "data-state": state},
-        host ? hostHeader(region, host) : html("div", {class: "head"}), rows.map(slot),
+      return html("div", {class: "host", "data-host": host?.name, "data-state": state,
+        "data-stall": region.has_controller && host?.down && host.faults.length === 0 && ""},
+        host ? hostHeader(region, host) : html("div", {class: "head plain"}, lane.kind === "balancer" && "targets"), rows.map(slot),
         hasToggle && html("div", {class: "slot"}, summaryChip(rest, isHere)), lane.kind === "instance" && instances(resources, lane, view, isHere));
     };
     const cell = zone => html("div", {class: "cell", "data-zone": zone},
-      region.hosts ? hosts.filter(host => host.zone === zone).map(host => card(zone, host)) : card(zone, null));
+      region.hosts && lane.hosts ? hosts.filter(host => host.zone === zone).map(host => card(zone, host)) : card(zone, null));
     const unwell = rest.filter(resource => resource.status?.[0] === "bad").length;
     const toggle = html("div", {class: "label"},
       html("button", {type: "button", class: "expand", "data-expand": lane.kind}, isExpanded ? "Show fewer" : `${rest.length} more`),
@@ -205,7 +238,7 @@ const MapRegion = (() => {
     const headers = region.zones.map(zone => zoneHeader(region, zone));
     const lanes = LANES.map(lane => drawLane(region, lane, view, allLinks)).filter(Boolean);
     const column = header => html("div", {"data-state": header.dataset.state});
-    const empty = view.filter ? "No resource has such a name." : "There are no tables, databases, caches or instances that you may describe.";
+    const empty = view.filter ? "No resource has such a name." : "There are no load balancers, tables, databases, caches or instances that you may describe.";
     const elements = [
       html("div", {class: "columns"}, html("span"), headers.map(column)),
       html("div", {class: "lane zones-row"}, html("div"), headers),

@@ -11,11 +11,13 @@ use crate::reply::Reply;
 use crate::visitor::Visitor;
 use crate::{PATH, assets};
 use breakwater_topology::Observer;
+use breakwater_topology::timeline::Event;
 use breakwater_types::AccountId;
 use http::StatusCode;
 use maud::html;
 use permissions::Permissions;
 use serde_json::json;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub const DATA: &str = "map/data";
@@ -24,6 +26,8 @@ pub const BUTTON: &str = "map/fault";
 const RESEND_INTERVAL_S: i64 = 3;
 /// How far back the map's own charts go.
 const CHART_MS: i64 = 300_000;
+const SCRIPTS: [&str; 6] =
+    ["map/dom.js", "map/lines.js", "map/traffic.js", "map/region.js", "map/panels.js", "map/map.js"];
 
 pub struct Map {
     pub observer: Arc<Observer>,
@@ -59,18 +63,20 @@ pub fn show(visitor: &Visitor<'_>) -> Reply {
             div #map-notices {}
             section #map-region aria-label="Zones" {}
             aside {
-                section #map-traffic .card hidden { h2 { "Requests" } }
+                section #map-application .card.traffic hidden { h2 { "Application" } }
+                section #map-traffic .card.traffic hidden { h2 { "Requests" } }
                 section #map-events .card {
                     h2 { "Timeline " small { "UTC" } }
                     ol #map-timeline tabindex="0" aria-label="Timeline, newest first" {}
                 }
             }
-            div #map-charts hidden {}
+            div #map-application-charts .charts-row hidden {}
+            div #map-charts .charts-row hidden {}
             div #map-menu popover="auto" {}
         }
         noscript { p { "The map needs JavaScript. The other pages work without it." } }
         (assets::charts())
-        @for name in ["map/dom.js", "map/lines.js", "map/region.js", "map/panels.js", "map/map.js"] { (assets::script(name)) }
+        @for name in SCRIPTS { (assets::script(name)) }
     };
     Reply::page(StatusCode::OK, layout::wide_page(visitor, "Map", "", notice.as_ref(), &content))
 }
@@ -89,6 +95,7 @@ pub fn data(visitor: &Visitor<'_>) -> Reply {
         "version": version,
         "now": now_unix_ms,
         "live": resources::live(&view, &samples, &permissions),
+        "balancers": resources::balancers(&view, &samples, &permissions),
     });
     if permissions.sees_hosts {
         response["node"] = observer.node().as_str().into();
@@ -97,12 +104,21 @@ pub fn data(visitor: &Visitor<'_>) -> Reply {
     if visitor.asked.query.get("version") != Some(&version) {
         let visible = permissions.visible(&view);
         response["region"] = resources::region(&view, &visible, &permissions);
-        response["timeline"] = timeline::rows(&history.events, &view.hosts, &visible, permissions.sees_hosts);
-        if permissions.sees_hosts {
-            response["faults"] = timeline::faults(&history.events, &view, now_unix_ms - CHART_MS..=now_unix_ms);
-        }
+        let events = permissions.events(&history.events, &visible);
+        response["timeline"] = timeline::rows(&events, &view.hosts);
+        response["faults"] = timeline::faults(&events, &view, now_unix_ms - CHART_MS..=now_unix_ms);
     }
     Reply::json(StatusCode::OK, &response)
+}
+
+/// The timeline's events in a range of Unix milliseconds that the visitor may see, oldest first.
+pub fn visible_events(visitor: &Visitor<'_>, range: RangeInclusive<i64>) -> Vec<Arc<Event>> {
+    let observer = &visitor.console.map.observer;
+    let view = observer.view();
+    let permissions = Permissions::of(visitor, &view);
+    let mut events = permissions.events(&observer.history().events, &permissions.visible(&view));
+    events.retain(|event| range.contains(&event.at_unix_ms));
+    events
 }
 
 /// Lists the faults between two Unix times, which charts mark on their time axes.

@@ -2,8 +2,11 @@
 
 use crate::visitor::Visitor;
 use breakwater_aws::authorize::About;
-use breakwater_topology::View;
 use breakwater_topology::model::{Host, Resource};
+use breakwater_topology::timeline::Event;
+use breakwater_topology::{View, rehearsal};
+use std::collections::HashSet;
+use std::sync::Arc;
 
 const DESCRIBE: &str = "breakwater:DescribeHosts";
 pub const INJECT: &str = "breakwater:InjectFault";
@@ -48,6 +51,20 @@ impl<'a> Permissions<'a> {
                 };
                 self.visitor.may(access.action, &access.arn, &about)
             })
+    }
+
+    /// Without `sees_hosts`, those of the `visible` resources, and those that GetTimeline has of the account itself.
+    pub fn events(&self, events: &[Arc<Event>], visible: &[&Resource]) -> Vec<Arc<Event>> {
+        if self.sees_hosts {
+            return events.to_vec();
+        }
+        let account = &self.visitor.session.person.account;
+        let arn = format!("arn:aws:breakwater:{}:{account}:account/{account}", self.visitor.console.region);
+        let about = About { conditions: &|_| {}, policy: None, caller: None, owner: None };
+        let sees_account = self.visitor.may("breakwater:GetTimeline", &arn, &about);
+        let ids: HashSet<&str> = visible.iter().map(|resource| resource.id.as_str()).collect();
+        let is_own = |event: &Event| sees_account && !event.resource.is_empty() && rehearsal::concerns(event, account);
+        events.iter().filter(|event| ids.contains(event.resource.as_str()) || is_own(event)).cloned().collect()
     }
 
     pub fn visible<'v>(&self, view: &'v View) -> Vec<&'v Resource> {

@@ -2,7 +2,7 @@
 
 use super::permissions::{INJECT, Permissions, RESTORE};
 use breakwater_topology::View;
-use breakwater_topology::model::{Category, Host, Member, Partition, Resource, Role};
+use breakwater_topology::model::{Category, Host, Member, Partition, Resource, Role, Target};
 use breakwater_topology::samples::Samples;
 use breakwater_types::{AccountId, NodeName};
 use serde::Serialize;
@@ -24,6 +24,16 @@ struct ResourceView<'a> {
     status: Option<(&'static str, String)>,
     partitions: usize,
     members: Vec<MemberView<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    targets: Vec<TargetView<'a>>,
+}
+
+#[derive(Serialize)]
+struct TargetView<'a> {
+    id: &'a str,
+    port: u16,
+    /// None for an address.
+    zone: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -95,6 +105,10 @@ fn describe<'a>(resource: &'a Resource, hosts: &Hosts<'a>, permissions: &Permiss
         down: !hosts.is_up(&member.host),
         marks: hosts.marks(resource, member),
     };
+    let target = |target: &'a Target| {
+        let zone = target.host.as_ref().and_then(|host| hosts.get(host)).map(|host| host.zone.as_str());
+        TargetView { id: &target.id, port: target.port, zone }
+    };
     let access = resource.access.as_ref();
     ResourceView {
         id: &resource.id,
@@ -107,6 +121,7 @@ fn describe<'a>(resource: &'a Resource, hosts: &Hosts<'a>, permissions: &Permiss
         status: hosts.status(resource),
         partitions: resource.partitions.len(),
         members: resource.members.iter().map(member).collect(),
+        targets: resource.targets.iter().map(target).collect(),
     }
 }
 
@@ -115,7 +130,11 @@ pub fn region(view: &View, visible: &[&Resource], permissions: &Permissions<'_>)
     let shown =
         visible.iter().filter(|resource| resource.category != Category::Alarm || resource.state == Some("ALARM"));
     let resources: Vec<_> = shown.map(|resource| describe(resource, &Hosts(&view.hosts), permissions)).collect();
-    let mut region = json!({"zones": zones, "resources": resources});
+    let own = &permissions.visitor.session.person.account;
+    let switches =
+        view.rehearsals.iter().filter(|it| permissions.sees_hosts || it.account.as_ref().is_none_or(|id| id == own));
+    let rehearsals: Vec<String> = switches.map(ToString::to_string).collect();
+    let mut region = json!({"zones": zones, "resources": resources, "rehearsals": rehearsals});
     if permissions.sees_hosts {
         let host = |host: &Host| {
             let reported =
@@ -148,6 +167,15 @@ pub fn live(view: &View, samples: &Samples, permissions: &Permissions<'_>) -> Va
         }
     }
     live.into()
+}
+
+/// The requests of the load balancers that the visitor sees, by id.
+pub fn balancers(view: &View, samples: &Samples, permissions: &Permissions<'_>) -> Value {
+    let balancers = view.resources.iter().filter(|resource| resource.category == Category::Balancer);
+    let sampled = balancers.filter_map(|resource| Some((resource, samples.balancers.get(&resource.id)?)));
+    let visible = sampled.filter(|(resource, _)| permissions.sees(resource));
+    let rates: Map<String, Value> = visible.map(|(resource, rates)| (resource.id.clone(), json!(rates))).collect();
+    json!({"at": samples.at_unix_ms, "rates": rates})
 }
 
 #[cfg(test)]

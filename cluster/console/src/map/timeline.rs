@@ -1,11 +1,12 @@
 //! Turns the region's events into the rows of the timeline, and into the periods that charts mark.
 
 use breakwater_topology::View;
-use breakwater_topology::model::{Host, Resource};
+use breakwater_topology::model::Host;
 use breakwater_topology::timeline::{Event, EventKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
+use std::ptr;
 use std::sync::Arc;
 
 const ROWS_MAX: usize = 100;
@@ -67,17 +68,17 @@ fn summary(row: &[&Event], hosts: &[Host]) -> String {
     }
 }
 
-/// The newest rows come first. Without `sees_hosts`, only the events of the `visible` resources are included.
-pub fn rows(events: &[Arc<Event>], hosts: &[Host], visible: &[&Resource], sees_hosts: bool) -> Value {
-    let ids: HashSet<&str> = visible.iter().map(|resource| resource.id.as_str()).collect();
-    let events =
-        events.iter().map(|event| &**event).filter(|event| sees_hosts || ids.contains(event.resource.as_str()));
-    let rows = group(events);
+/// The newest rows come first.
+pub fn rows(events: &[Arc<Event>], hosts: &[Host]) -> Value {
+    let periods = periods(events);
+    let stalls: HashSet<*const Event> =
+        periods.iter().flat_map(|period| &period.stalls).map(|it| ptr::from_ref(*it)).collect();
+    let rows = group(events.iter().map(|event| &**event));
     let describe = |row: &Vec<&Event>| {
         let details = row.iter().filter(|_| row.len() > 1).take(DETAILS_MAX).map(|event| event.text.as_str());
         let Event { at_unix_ms, kind, source, .. } = row[0];
         json!({"at": at_unix_ms, "kind": kind, "text": summary(row, hosts), "source": source, "count": row.len(),
-               "details": details.collect::<Vec<_>>()})
+               "details": details.collect::<Vec<_>>(), "is_stall": stalls.contains(&ptr::from_ref(row[0]))})
     };
     rows.iter().rev().take(ROWS_MAX).map(describe).collect()
 }
@@ -88,6 +89,8 @@ struct Period<'a> {
     /// The hosts that haven't recovered.
     hosts: BTreeSet<&'a str>,
     end_unix_ms: Option<i64>,
+    /// The events of the hosts that stopped responding without an injected fault.
+    stalls: Vec<&'a Event>,
 }
 
 /// A period lasts from a fault, or from a host's failure without one, until all its hosts have recovered.
@@ -96,18 +99,25 @@ fn periods(events: &[Arc<Event>]) -> Vec<Period<'_>> {
     for event in events {
         let hosts: BTreeSet<&str> = event.hosts.iter().map(String::as_str).collect();
         match event.kind {
-            EventKind::Fault => open.push(Period { first: event, label: event.text.clone(), hosts, end_unix_ms: None }),
+            EventKind::Fault => open.push(Period {
+                first: event,
+                label: event.text.clone(),
+                hosts,
+                end_unix_ms: None,
+                stalls: Vec::new(),
+            }),
             EventKind::HostDown if open.iter().all(|period| period.hosts.is_disjoint(&hosts)) => {
                 let is_same_outage =
                     |first: &Event| first.zone == event.zone && event.at_unix_ms - first.at_unix_ms <= GROUP_GAP_MS;
                 match open.iter_mut().find(|period| is_same_outage(period.first)) {
                     Some(period) => {
                         period.hosts.extend(hosts);
+                        period.stalls.push(event);
                         period.label = format!("{} hosts in {} are down", period.hosts.len(), event.zone);
                     }
                     None => {
                         let label = format!("{} is down", event.hosts.join(", "));
-                        open.push(Period { first: event, label, hosts, end_unix_ms: None });
+                        open.push(Period { first: event, label, hosts, end_unix_ms: None, stalls: vec![event] });
                     }
                 }
             }
@@ -147,9 +157,11 @@ pub fn faults(events: &[Arc<Event>], view: &View, range: RangeInclusive<i64>) ->
         // Some faults, such as killing a node that its agent restarts at once, have no event for their end.
         let lasts = period.first.state == "active" || period.hosts.iter().any(is_faulty);
         let end = period.end_unix_ms.or((!lasts).then_some(start));
+        let is_stall = period.first.kind == EventKind::HostDown;
         let seconds = |unix_ms: i64| unix_ms as f64 / 1e3;
-        (start <= *range.end() && end.is_none_or(|end| end >= *range.start()))
-            .then(|| json!({"start": seconds(start), "end": end.map(seconds), "label": period.label}))
+        (start <= *range.end() && end.is_none_or(|end| end >= *range.start())).then(
+            || json!({"start": seconds(start), "end": end.map(seconds), "label": period.label, "is_stall": is_stall}),
+        )
     });
     periods.take(PERIODS_MAX).collect()
 }
@@ -210,10 +222,13 @@ mod tests {
             event(11_000, EventKind::HostUp, &["x"]),
         ];
         let expected = json!([
-            {"start": 9.0, "end": 11.0, "label": "2 hosts in az-b are down"},
-            {"start": 1.0, "end": 3.0, "label": "Fault x,y"},
+            {"start": 9.0, "end": 11.0, "label": "2 hosts in az-b are down", "is_stall": true},
+            {"start": 1.0, "end": 3.0, "label": "Fault x,y", "is_stall": false},
         ]);
         assert_eq!(faults(&events, &View::default(), 0..=20_000), expected);
+        let rows = rows(&events, &[]);
+        let stalls = rows.as_array().unwrap().iter().filter(|row| row["is_stall"] == true);
+        assert_eq!(Vec::from_iter(stalls.map(|row| &row["at"])), [9_000]);
         assert_eq!(faults(&events, &View::default(), 5_000..=8_000), json!([]));
     }
 }

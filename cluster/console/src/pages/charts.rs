@@ -75,9 +75,22 @@ impl Subject<'_> {
 
 /// The scripts and the choice of time range, which a page with charts needs once.
 pub fn toolbar(visitor: &Visitor<'_>, range_s: i64) -> Markup {
+    window_toolbar(visitor, &Window { range_s, to_s: None, marks: Vec::new() })
+}
+
+/// The times that a page's charts begin with.
+pub struct Window {
+    pub range_s: i64,
+    /// Unix seconds. None follows the present.
+    pub to_s: Option<i64>,
+    /// Periods that are marked as faults are, each with `start`, `end` and `label`.
+    pub marks: Vec<Value>,
+}
+
+pub fn window_toolbar(visitor: &Visitor<'_>, window: &Window) -> Markup {
     html! {
         (assets::charts()) (assets::script("metrics.js"))
-        div #time-range data-range=(range_s) data-token=(visitor.session.token()) {
+        div #time-range data-range=(window.range_s) data-to=[window.to_s] data-marks=(json!(window.marks)) data-token=(visitor.session.token()) {
             div role="group" aria-label="Time range" {
                 @for (seconds, name, words) in RANGES {
                     button type="button" value=(seconds) title={"The last " (words)} { (name) }
@@ -95,6 +108,11 @@ pub fn toolbar(visitor: &Visitor<'_>, range_s: i64) -> Markup {
 /// Has `metrics.js` update the page's other cards too. A reload by the browser would reset the charts.
 pub fn updates_cards() -> Markup {
     html! { span #updates-cards hidden {} }
+}
+
+/// The same every few seconds, for a page that shows work in progress.
+pub fn updates_cards_often() -> Markup {
+    html! { span #updates-cards data-often hidden {} }
 }
 
 /// The card with the charts of a resource.

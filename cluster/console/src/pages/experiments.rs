@@ -1,4 +1,4 @@
-//! FIS's experiments, with their actions and targets.
+//! FIS's experiments, with their actions, targets and effect.
 
 use super::instances::table;
 use super::*;
@@ -115,7 +115,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         }
         (part("Actions", Ok(action_table(experiment))))
         (part("Targets", targets.map(|(targets, _)| target_table(&targets))))
+        (experiment_effect::cards(visitor, experiment))
+        @if is_in_progress(experiment) { (charts::updates_cards_often()) }
     };
-    let reply = page(visitor, &format!("Experiment {id}"), SECTION, &content);
-    if is_in_progress(experiment) { reply.in_progress() } else { reply }
+    page(visitor, &format!("Experiment {id}"), SECTION, &content)
 }

@@ -10,6 +10,7 @@ pub mod databases;
 pub mod derived;
 pub mod event;
 pub mod events;
+mod experiment_effect;
 pub mod experiments;
 pub mod fleet;
 pub mod identity;

@@ -181,6 +181,16 @@ impl Alarm {
         serde_json::from_str(&self.definition).map_err(|e| format!("alarm {}: {e}", self.name))
     }
 
+    /// Whether it fires on a low value, and all its actions are scaling policies.
+    pub fn only_scales_in(&self) -> bool {
+        let is_policy = |action: &str| action.contains(":scalingPolicy:");
+        is_policy(&self.definition)
+            && self.definition().is_ok_and(|definition| {
+                let is_low = definition.comparison_operator.is_some_and(|operator| operator.starts_with("LessThan"));
+                is_low && definition.alarm_actions.iter().all(|action| is_policy(action))
+            })
+    }
+
     pub fn arn(&self) -> String {
         ALARM.arn(&self.scope, &self.name).to_string()
     }
