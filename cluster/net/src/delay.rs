@@ -11,8 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// Beyond this the sender waits, as it does for a TCP window.
-const HELD_BYTES_MAX: usize = 4 << 20;
+pub(crate) const HELD_BYTES_MAX: usize = 4 << 20;
 const READ_BYTES: usize = 16 << 10;
 
 /// Spares reads the lock while no link is slow.
@@ -30,25 +29,29 @@ pub(crate) fn of(peer: IpAddr) -> Option<Duration> {
     HAS_DELAYS.load(Ordering::Relaxed).then(|| DELAYS.read().get(&peer).copied()).flatten()
 }
 
+/// Delays what is read from a stream.
 #[derive(Debug)]
-pub(crate) struct DelayLine {
+pub struct DelayLine {
     /// The result of each read, with the time at which it is due. No bytes mean the end of the stream.
     held: VecDeque<(Instant, io::Result<VecDeque<u8>>)>,
     held_bytes: usize,
+    held_bytes_max: usize,
     timer: Pin<Box<Sleep>>,
 }
 
 impl DelayLine {
-    pub(crate) fn new() -> Self {
-        DelayLine { held: VecDeque::new(), held_bytes: 0, timer: Box::pin(tokio::time::sleep(Duration::ZERO)) }
+    /// Beyond `held_bytes_max` the sender waits, as it does for a TCP window.
+    pub fn new(held_bytes_max: usize) -> Self {
+        let timer = Box::pin(tokio::time::sleep(Duration::ZERO));
+        DelayLine { held: VecDeque::new(), held_bytes: 0, held_bytes_max, timer }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
     /// Without a delay, it only returns what is still held.
-    pub(crate) fn poll_read(
+    pub fn poll_read(
         &mut self,
         source: &mut (dyn AsyncRead + Unpin),
         delay: Option<Duration>,
@@ -77,7 +80,7 @@ impl DelayLine {
     fn fill(&mut self, source: &mut (dyn AsyncRead + Unpin), delay: Duration, cx: &mut Context<'_>) {
         let mut space = [0; READ_BYTES];
         let is_open = |(_, read): &(Instant, io::Result<VecDeque<u8>>)| read.as_ref().is_ok_and(|b| !b.is_empty());
-        while self.held_bytes < HELD_BYTES_MAX && self.held.back().is_none_or(is_open) {
+        while self.held_bytes < self.held_bytes_max && self.held.back().is_none_or(is_open) {
             let mut buf = ReadBuf::new(&mut space);
             let Poll::Ready(result) = Pin::new(&mut *source).poll_read(cx, &mut buf) else { return };
             self.held_bytes += buf.filled().len();
@@ -97,7 +100,7 @@ mod tests {
         let sent: Vec<u8> = (0..100_000u32).map(|n| (n % 251) as u8).collect();
         let (delay, start, copy) = (Duration::from_millis(50), Instant::now(), sent.clone());
         tokio::spawn(async move { writer.write_all(&copy).await.unwrap() });
-        let (mut line, mut received) = (DelayLine::new(), Vec::new());
+        let (mut line, mut received) = (DelayLine::new(HELD_BYTES_MAX), Vec::new());
         loop {
             let mut space = [0; 700];
             let mut buf = ReadBuf::new(&mut space);

@@ -10,12 +10,13 @@ mod delay;
 pub mod idle;
 pub mod proxy;
 
-pub use delay::set_delays;
+pub use delay::{DelayLine, set_delays};
 
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
@@ -183,6 +184,12 @@ impl<T> Stream<T> {
     }
 }
 
+impl<T: AsFd> AsFd for Stream<T> {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.tcp.as_fd()
+    }
+}
+
 impl<T: AsyncRead + Unpin> AsyncRead for Stream<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if let Err(e) = self.check(cx) {
@@ -193,7 +200,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Stream<T> {
         if delay.is_none() && this.delay_line.as_ref().is_none_or(|line| line.is_empty()) {
             return Pin::new(&mut this.tcp).poll_read(cx, buf);
         }
-        let line = this.delay_line.get_or_insert_with(|| Box::new(delay::DelayLine::new()));
+        let line = this.delay_line.get_or_insert_with(|| Box::new(DelayLine::new(delay::HELD_BYTES_MAX)));
         line.poll_read(&mut this.tcp, delay, cx, buf)
     }
 }
@@ -257,6 +264,12 @@ pub async fn connect_from(local: Option<IpAddr>, addr: SocketAddr) -> io::Result
 #[derive(Debug)]
 pub struct Listener {
     tcp: TcpListener,
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.tcp.as_fd()
+    }
 }
 
 impl Listener {
