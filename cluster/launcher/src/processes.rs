@@ -30,6 +30,7 @@ const BUILD: &str = "build";
 
 /// The kernel writes back the instances' file systems before the holder is gone.
 const SANDBOX_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The launcher's variables, which nodes would read as settings of theirs.
 pub(crate) const OWN_VARIABLES: [&str; 4] = ["BREAKWATER_NAME", ROOT, "BREAKWATER_NODE_SETTINGS", SCRIPTS];
@@ -134,8 +135,18 @@ impl Processes {
         all().try_for_each(|pid| send(pid, Signal::KILL))
     }
 
+    /// In rehearsal mode, a compute-node silences its sockets, for which the machine's kernel would go on responding.
+    fn announce_loss(&self, host: &Host) {
+        if host.kind == NodeKind::Compute && self.condition(host).is_none() {
+            let socket = self.run_dir(host).join(format!("{}.sock", host.kind.binary()));
+            // The fault must also work on a node that is starting or stuck.
+            let _ = pages::admin_within(&socket, "/instances/host-loss", "{}", ANNOUNCEMENT_TIMEOUT);
+        }
+    }
+
     /// Kills the hosts with their instances, as a loss of power does.
     fn kill_hosts(&self, hosts: &[&Host]) -> Result<()> {
+        hosts.iter().for_each(|host| self.announce_loss(host));
         let holders = || hosts.iter().filter_map(|host| sandbox::holder(&self.run_dir(host))).collect::<Vec<_>>();
         // A node must not see its instances die, or it would report them as stopped.
         let with_sandbox = hosts.iter().filter(|host| self.has_sandbox(host));
@@ -178,7 +189,8 @@ impl Processes {
         let engines = || hosts.iter().filter(|_| whole_hosts).flat_map(|host| self.engines(host));
         // A stopped one starts no further processes.
         engines().try_for_each(|pid| send(pid, Signal::STOP))?;
-        for pid in engines().chain(pids.iter().copied()).collect::<Vec<_>>() {
+        // The node dies before its servers, so that the edge can tell their closes from those of a living host.
+        for pid in pids.iter().copied().chain(engines()).collect::<Vec<_>>() {
             send(pid, Signal::KILL)?;
         }
         // An agent may have started a node just before it died, whose pid nobody has noted yet.
@@ -430,6 +442,7 @@ impl Driver for Processes {
     }
 
     fn pause(&self, host: &Host) -> Result<()> {
+        self.announce_loss(host);
         // First our own programs, which would notice.
         self.pids(host).into_iter().try_for_each(|pid| send(pid, Signal::STOP))?;
         // Twice: an engine may have started a process meanwhile.

@@ -3,6 +3,7 @@
 use super::plan::Observed;
 use super::reconciler::Handle;
 use crate::host::Host;
+use crate::network;
 use breakwater_node::Pages;
 use serde::Deserialize;
 use serde_json::Value;
@@ -38,6 +39,13 @@ pub fn register(host: &Arc<Host>, pages: &Pages) {
             }
         });
     }
+    pages.action("/instances/host-loss", {
+        let host = host.clone();
+        move |_| {
+            let result = network::announce_host_loss(&host);
+            std::future::ready(result.map(|()| Value::Null).map_err(|error| error.to_string()))
+        }
+    });
     let host = host.clone();
     pages.action("/instances/shutdown", move |_| shut_down(host.clone()));
 }
@@ -48,14 +56,19 @@ async fn inject(host: &Host, id: &str, fault: Fault) -> Result<(), String> {
     match fault {
         Fault::Kill | Fault::Start => {
             let is_killed = matches!(fault, Fault::Kill);
+            let applied = network::set_lost(host, id, is_killed || host.instances.cgroup(id).is_frozen());
+            // The router must drop the instance's packets before its kernel closes the connections.
+            applied.await;
             handle.is_killed.store(is_killed, Ordering::SeqCst);
             handle.wake.notify_one();
             if is_killed { wait_until_off(&handle).await } else { Ok(()) }
         }
         Fault::Pause | Fault::Resume if !host.running.borrow().contains_key(id) => Err(format!("{id} is not running")),
         Fault::Pause | Fault::Resume => {
-            let result = host.instances.cgroup(id).set_frozen(matches!(fault, Fault::Pause));
+            let cgroup = host.instances.cgroup(id);
+            let result = cgroup.set_frozen(matches!(fault, Fault::Pause));
             handle.wake.notify_one();
+            network::set_lost(host, id, cgroup.is_frozen() || handle.is_killed.load(Ordering::SeqCst)).await;
             result.map_err(|error| format!("failed to pause or resume {id}: {error}"))
         }
     }

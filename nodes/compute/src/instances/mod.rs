@@ -6,6 +6,7 @@
 
 mod admin;
 mod boot;
+mod boot_delay;
 mod cgroups;
 mod channel;
 mod console;
@@ -132,6 +133,11 @@ pub async fn recover(host: &Arc<Host>, pages: &Pages) -> Result<()> {
             }
         }
         cgroups.remove_all_except(&host.running.borrow().keys().cloned().collect());
+        let running: Vec<String> = host.running.borrow().keys().cloned().collect();
+        for id in running.iter().filter(|id| cgroups.of_instance(id).is_frozen()) {
+            // The routers haven't started yet, so there is nothing to wait for.
+            drop(crate::network::set_lost(&host, id, true));
+        }
         let current: BTreeSet<String> = host.view.all::<Instance>().into_iter().map(|record| record.id).collect();
         for id in file_names(&consoles_directory(&host))? {
             if !current.contains(&id) && !host.running.borrow().contains_key(&id) {
@@ -184,6 +190,11 @@ pub async fn answer(host: &Arc<Host>, query: InstanceQuery) -> Response {
         InstanceQuery::Health => to_stored(&health(&host)).map_err(anyhow::Error::msg),
     });
     encoded.await.map(Into::into).map_err(Failure::retryable)
+}
+
+/// Whether an instance has booted, and is neither shutting down nor being killed.
+pub fn is_up(host: &Host, id: &str) -> bool {
+    host.instances.handles.lock().get(id).is_some_and(|handle| matches!(*handle.observed.borrow(), Observed::Up(_)))
 }
 
 /// An instance that is between two boots is missing, unless it has lost a volume.

@@ -5,14 +5,21 @@
 //! node: packets for other hosts through the [`tunnel`], and TCP connections through the [`services`] that the node
 //! listens for in the router. Connections to [`public`] addresses come in the same way.
 //!
+//! Rehearsal mode and scenarios add [`faults`] to all of these paths.
+//!
 //! Traffic between the instances of one host continues while the node restarts. All other traffic pauses or is reset.
 
 mod commands;
 mod disruptions;
 mod dns;
+mod egress;
+mod exposure;
+mod faults;
 mod guest;
 mod listening;
+mod losses;
 mod machine;
+mod moving_names;
 mod names;
 mod outbound;
 mod plan;
@@ -21,11 +28,13 @@ mod relay;
 mod router;
 mod ruleset;
 mod services;
+mod sockets;
 mod splice;
 mod tunnel;
 
 pub use commands::Namespace;
 pub use dns::fuzz_dns;
+pub use losses::{announce_host_loss, set_lost};
 pub use plan::RunningBalancer;
 pub use tunnel::fuzz_packets;
 
@@ -35,6 +44,7 @@ use anyhow::{Context, Result, anyhow};
 use breakwater_node::Source;
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
+use faults::FaultSources;
 use ipnet::Ipv4Net;
 use parking_lot::RwLock;
 use plan::{HostPlan, Owner, VpcKey};
@@ -79,6 +89,7 @@ pub struct State {
     balancers: watch::Sender<BTreeMap<String, RunningBalancer>>,
     /// The result of the last attempt to connect each member, by the name of its link.
     results: watch::Sender<BTreeMap<String, Result<(), String>>>,
+    losses: losses::Losses,
 }
 
 /// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
@@ -91,24 +102,32 @@ pub fn check() -> Vec<Result<()>> {
 pub async fn run(host: Arc<Host>) -> Result<()> {
     let handler = Arc::new(tunnel::PeerHandler(host.clone()));
     host.peers.transport.register(Kind::Packets, &[NodeKind::Compute], handler);
-    tokio::try_join!(reconcile_routers(&host), machine::reconcile_public_addresses(&host)).map(drop)
+    tokio::try_join!(reconcile_routers(&host), machine::reconcile_public_addresses(&host), losses::run(&host)).map(drop)
 }
 
 async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
     let (mut records, mut running) = (host.view.mirror.changed(), host.running.subscribe());
     let (mut balancers, mut nodes) = (host.network.balancers.subscribe(), host.peers.nodes.changed());
+    let mut rehearsals = host.rehearsals.changed();
+    let mut lost = host.network.losses.instances.subscribe();
     let mut routers = BTreeMap::new();
     let mut retry_delay = RETRY_DELAY_MIN;
     loop {
         records.mark_unchanged();
         nodes.mark_unchanged();
+        rehearsals.mark_unchanged();
+        let lost_instances = lost.borrow_and_update().clone();
         let mut owners: Vec<_> = running.borrow_and_update().values().cloned().map(Owner::Instance).collect();
         owners.extend(balancers.borrow_and_update().values().cloned().map(Owner::Balancer));
         let hosts = host.peers.of_kind(NodeKind::Compute);
-        let (plan, mut results) = HostPlan::read(&host.view, &owners, &hosts, host.clock.unix_ms());
+        let faults = FaultSources::read(host, &hosts, &lost_instances.boots);
+        let (plan, mut results) = HostPlan::read(&host.view, &owners, &hosts, &faults, &host.rehearsals, host.clock.unix_ms());
         let plan = Arc::new(plan);
         host.network.plan.send_replace(plan.clone());
+        losses::update(host);
         results.extend(apply(host, &plan, &mut routers).await);
+        losses::update(host);
+        host.network.losses.applied_revision.send_replace(lost_instances.revision);
         let has_failed = results.values().any(Result::is_err);
         let previous = host.network.results.send_replace(results.clone());
         for instance in owners.iter().filter_map(Owner::instance) {
@@ -127,6 +146,8 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
             changed = running.changed() => changed?,
             changed = balancers.changed() => changed?,
             changed = nodes.changed() => changed?,
+            changed = rehearsals.changed() => changed?,
+            changed = lost.changed() => changed?,
             () = tokio::time::sleep(retry_delay), if has_failed => {}
         }
     }

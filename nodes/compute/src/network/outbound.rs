@@ -1,12 +1,13 @@
 //! Proxies an instance's TCP connections to the region's endpoints and out of its VPC.
 
-use super::router::Attached;
+use super::egress::Path;
+use super::router::{Attached, RouterHandle};
 use super::splice::{reset, splice, with_timeout};
 use super::{machine, relay};
 use crate::host::Host;
 use breakwater_net::Stream;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use tokio::net::TcpStream;
 
@@ -17,14 +18,37 @@ pub async fn serve_api(host: Arc<Host>, stream: TcpStream) {
     }
 }
 
-pub async fn serve(host: Arc<Host>, caller: Attached, stream: TcpStream) {
+pub async fn serve(host: Arc<Host>, router: Arc<RouterHandle>, caller: Attached, stream: TcpStream) {
+    let Ok(destination) = rustix::net::sockopt::ip_original_dst(&stream) else { return reset(stream) };
+    let path = path(&host, &router, &caller, destination);
     let instance = caller.instance.id.clone();
-    match with_timeout(connect(&host, caller, &stream)).await {
-        Ok(server) => splice(stream, server).await,
+    let connected = tokio::select! {
+        connected = with_timeout(connect(&host, caller, &stream)) => Some(connected),
+        () = router.egress.silenced(path) => None,
+    };
+    let Some(connected) = connected else { return router.egress.silence(path, stream) };
+    match connected {
+        Ok(server) => router.egress.carry(path, stream, server).await,
         Err(error) => {
             tracing::debug!(instance, %error, "failed to connect for an instance");
             reset(stream);
         }
+    }
+}
+
+fn path(host: &Host, router: &RouterHandle, caller: &Attached, destination: SocketAddrV4) -> Path {
+    let (host_plan, interface, address) = (host.network.plan.borrow(), &caller.member.interface, destination.ip());
+    let is_api = host.settings.network.api_reported == Some(destination.into());
+    let is_endpoint = caller.plan.endpoint_addresses().any(|endpoint| endpoint == destination);
+    let source = || caller.plan.network.outbound_source(interface, *address, destination.port());
+    Path {
+        destination,
+        silenced_unix_ms: router.egress.faults().silenced_unix_ms.get(&destination).copied(),
+        is_endpoint,
+        is_in_region: is_endpoint
+            || host_plan.names.contains_key(address)
+            || host_plan.public_hosts.contains_key(address),
+        has_nat_gateway: !is_api && !is_endpoint && source().is_some_and(|own| interface.public_address != Some(own)),
     }
 }
 

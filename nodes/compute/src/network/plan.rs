@@ -1,5 +1,7 @@
 //! The networks that this host should have, as derived from the records and the members that run here.
 
+use super::faults::{FaultSources, Faults};
+use super::moving_names;
 use super::names::{self, Name};
 use crate::host::RunningInstance;
 use anyhow::{Context, Result};
@@ -10,6 +12,8 @@ use breakwater_compute_contract::firewall::VpcNetwork;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::networks::NetworkInterface;
 use breakwater_meta::records::NodeRecord;
+use breakwater_names_contract::Naming;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_types::{AccountId, NodeName};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -34,6 +38,8 @@ pub struct HostPlan {
     pub public_hosts: BTreeMap<Ipv4Addr, NodeName>,
     /// The region's DNS names that have a target.
     pub names: BTreeMap<Ipv4Addr, Name>,
+    /// When the next address of a load balancer is retired.
+    pub retires_unix_ms: Option<i64>,
 }
 
 #[derive(Default, PartialEq, Eq)]
@@ -43,6 +49,7 @@ pub struct VpcPlan {
     pub members: BTreeMap<Ipv4Addr, Member>,
     /// The host of each member of the VPC, by private address.
     pub hosts: BTreeMap<Ipv4Addr, NodeName>,
+    pub faults: Faults,
 }
 
 /// A node of a load balancer whose network namespace exists.
@@ -140,7 +147,9 @@ impl VpcPlan {
 impl HostPlan {
     /// When the plan becomes outdated although no record changes.
     pub fn expires_unix_ms(&self) -> Option<i64> {
-        self.vpcs.values().flat_map(|vpc| &vpc.network.disruptions).map(|disruption| disruption.ends_unix_ms).min()
+        let disruptions = self.vpcs.values().flat_map(|vpc| &vpc.network.disruptions);
+        let faults = self.vpcs.values().filter_map(|vpc| vpc.faults.expires_unix_ms);
+        disruptions.map(|disruption| disruption.ends_unix_ms).chain(faults).chain(self.retires_unix_ms).min()
     }
 
     /// `hosts` are the compute-nodes. Also returns an error for each owner that lacks a record, by the name of its link.
@@ -148,6 +157,8 @@ impl HostPlan {
         view: &View,
         owners: &[Owner],
         hosts: &[NodeRecord],
+        faults: &FaultSources<'_>,
+        rehearsals: &Rehearsals,
         now_unix_ms: i64,
     ) -> (HostPlan, BTreeMap<String, Result<(), String>>) {
         let (mut vpcs, mut public_hosts, mut errors) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -168,12 +179,17 @@ impl HostPlan {
             }
         }
         add_balancer_hosts(view, hosts, &mut vpcs);
-        let names = if vpcs.is_empty() { BTreeMap::new() } else { names::read(view, hosts) };
+        let mut names = if vpcs.is_empty() { BTreeMap::new() } else { names::read(view, hosts) };
         for (key, vpc) in &mut vpcs {
             vpc.network.endpoints.extend(names.values().filter_map(|name| name.endpoint_in(key)).cloned());
         }
+        let retires_unix_ms = Naming::read(rehearsals)
+            .and_then(|naming| moving_names::extend_plan(&naming, view, hosts, &mut names, &mut vpcs, now_unix_ms));
+        for (key, vpc) in &mut vpcs {
+            vpc.faults = faults.faults(key, vpc);
+        }
         let vpcs = vpcs.into_iter().filter(|(_, vpc)| !vpc.members.is_empty()).map(|(key, vpc)| (key, Arc::new(vpc)));
-        (HostPlan { is_read: true, vpcs: vpcs.collect(), public_hosts, names }, errors)
+        (HostPlan { is_read: true, vpcs: vpcs.collect(), public_hosts, names, retires_unix_ms }, errors)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Listens on the machine at an instance's public address, for the ports that the instance serves and its groups open.
 
 use super::commands::Namespace;
+use super::exposure::{Exposed, Exposure, Mode, Role};
 use super::listening;
 use super::router::RouterHandle;
-use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset_outside, splice, with_timeout};
+use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset_outside, with_timeout};
 use breakwater_net::Listener;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -21,9 +22,14 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 const FALLBACK_OFFSET: u16 = 8_000;
 
 /// Runs until it is aborted, which closes the listeners.
-pub async fn reconcile(router: Arc<RouterHandle>, private_address: Ipv4Addr, guest: Namespace) {
+pub async fn reconcile(
+    router: Arc<RouterHandle>,
+    private_address: Ipv4Addr,
+    guest: Namespace,
+    exposure: Arc<Exposure>,
+) {
     let mut plans = router.plan.subscribe();
-    let mut listeners = Listeners { router, private_address, open: BTreeMap::new(), failed: BTreeSet::new() };
+    let mut listeners = Listeners { router, private_address, exposure, open: BTreeMap::new(), failed: BTreeSet::new() };
     let mut has_failed = false;
     loop {
         let plan = plans.borrow_and_update().clone();
@@ -43,10 +49,16 @@ pub async fn reconcile(router: Arc<RouterHandle>, private_address: Ipv4Addr, gue
             let ports = ports.into_iter().filter(|port| allowed.iter().any(|range| range.contains(port)));
             desired.extend(ports.take(LISTENERS_MAX).map(|port| SocketAddrV4::new(*address, port)));
         }
+        let is_silent = listeners.exposure.mode() == Mode::Silent;
+        if is_silent {
+            // A listener that is closed would refuse connections.
+            let address = plan.members.get(&private_address).and_then(|member| member.interface.public_address);
+            desired = listeners.open.keys().filter(|open| Some(*open.ip()) == address).copied().collect();
+        }
         listeners.update(&desired).await;
         tokio::select! {
             _ = plans.changed() => {}
-            () = tokio::time::sleep(POLL_INTERVAL), if exposed.is_some() => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if exposed.is_some() || is_silent => {}
         }
     }
 }
@@ -54,6 +66,7 @@ pub async fn reconcile(router: Arc<RouterHandle>, private_address: Ipv4Addr, gue
 struct Listeners {
     router: Arc<RouterHandle>,
     private_address: Ipv4Addr,
+    exposure: Arc<Exposure>,
     /// By the public address and the instance's port.
     open: BTreeMap<SocketAddrV4, OpenListener>,
     /// Their failure has been logged.
@@ -102,6 +115,7 @@ impl Listeners {
 
     async fn listen(&mut self, address: SocketAddrV4, machine_port: u16) -> io::Result<()> {
         let listener = Listener::bind((*address.ip(), machine_port).into()).await?;
+        let listener = self.exposure.add(listener, Role::Listener(*address.ip()));
         tracing::info!(%address, machine_port, "listening at a public address");
         let mut task = JoinSet::new();
         task.spawn(accept(self.router.clone(), self.private_address, address, listener));
@@ -110,9 +124,14 @@ impl Listeners {
     }
 }
 
-async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: SocketAddrV4, listener: Listener) {
+async fn accept(
+    router: Arc<RouterHandle>,
+    private_address: Ipv4Addr,
+    public: SocketAddrV4,
+    listener: Exposed<Listener>,
+) {
     loop {
-        let Ok((outside, source)) = listener.accept().await else {
+        let Ok((outside, source)) = listener.socket().accept().await else {
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
@@ -127,13 +146,14 @@ async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: So
             continue;
         };
         let router = router.clone();
+        let outside = server.connections.exposure.add(outside, Role::Connection);
         server.connections.spawn(Purpose::Inbound, async move {
             match with_timeout(router.connect(private_address, public.port())).await {
                 Ok(inside) => tokio::select! {
-                    () = splice(inside, outside) => {}
+                    () = outside.splice(inside) => {}
                     () = address_moved(&router, private_address, *public.ip()) => {}
                 },
-                Err(_) => reset_outside(outside),
+                Err(_) => outside.fail().await,
             }
         });
     }

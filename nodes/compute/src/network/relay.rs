@@ -3,8 +3,9 @@
 //! Connecting to that address on the machine could reach one of the machine's own servers, and would lose the caller's
 //! public address. So the caller's node asks the other node for a listener that accepts a single connection.
 
+use super::exposure::{Exposure, Role};
 use super::router::RouterHandle;
-use super::splice::{BUFFER_BYTES, Purpose, reset_outside, splice, with_timeout};
+use super::splice::{Purpose, with_timeout};
 use super::tunnel::{self, PeerRequest};
 use crate::balancers;
 use crate::host::{CALL_TIMEOUT, Host};
@@ -62,11 +63,13 @@ pub async fn open(host: &Host, request: RelayRequest) -> io::Result<Relay> {
         return Err(ErrorKind::PermissionDenied.into());
     }
     let (relay, accept) = listen(host).await?;
+    let exposure = server.connections.exposure.clone();
     let is_started = server.connections.spawn(Purpose::Inbound, async move {
         let Ok(outside) = with_timeout(accept).await else { return };
+        let outside = exposure.add(outside, Role::Connection);
         match with_timeout(router.connect(address, port)).await {
-            Ok(inside) => splice(inside, outside).await,
-            Err(_) => reset_outside(outside),
+            Ok(inside) => outside.splice(inside).await,
+            Err(_) => outside.fail().await,
         }
     });
     is_started.then_some(relay).ok_or_else(|| ErrorKind::ResourceBusy.into())
@@ -81,16 +84,23 @@ pub async fn open_to_balancer(
 ) -> io::Result<Relay> {
     let mut inside = balancers::connect(host, id, source.into(), destination.into()).await?;
     let (relay, accept) = listen(host).await?;
+    let exposure = balancer_exposure(host, id).unwrap_or_default();
     tokio::spawn(async move {
-        let Ok(mut outside) = with_timeout(accept).await else { return };
-        if tokio::io::copy_bidirectional_with_sizes(&mut inside, &mut outside, BUFFER_BYTES, BUFFER_BYTES)
-            .await
-            .is_err()
-        {
-            reset_outside(outside);
+        let Ok(outside) = with_timeout(accept).await else { return };
+        let mut outside = exposure.add(outside, Role::Connection);
+        if outside.copy(&mut inside).await.is_err() {
+            drop(inside);
+            outside.fail().await;
         }
     });
     Ok(relay)
+}
+
+fn balancer_exposure(host: &Host, id: &str) -> Option<Arc<Exposure>> {
+    let routers = host.network.routers.read();
+    let router =
+        routers.values().find(|router| router.plan.borrow().network.endpoints.iter().any(|own| own.id == id))?;
+    Some(router.balancer_exposure.clone())
 }
 
 /// Also returns the future that accepts the connection.

@@ -1,6 +1,8 @@
 //! The network namespace that routes one VPC's traffic on this host.
 
 use super::commands::Namespace;
+use super::egress::Egress;
+use super::exposure::Exposure;
 use super::guest::{self, MTU, Redirects};
 use super::plan::{HostPlan, Member, Owner, VpcKey, VpcPlan, ipv4};
 use super::services::{PROXY, SERVICE_ADDRESSES};
@@ -41,6 +43,9 @@ pub struct RouterHandle {
     pub key: VpcKey,
     pub plan: watch::Sender<Arc<VpcPlan>>,
     pub tunnel: Tunnel,
+    pub egress: Egress,
+    /// The connections that instances have opened to the VPC's load balancers on this host.
+    pub balancer_exposure: Arc<Exposure>,
     namespace: Namespace,
     /// By the name of the member's link.
     connections: RwLock<BTreeMap<String, Arc<Connections>>>,
@@ -149,8 +154,15 @@ impl Router {
             }
         }
         namespace.ip_batch(&lines.concat()).await?;
-        let (plan, connections) = (watch::Sender::new(plan), RwLock::default());
-        let handle = Arc::new(RouterHandle { key: key.clone(), plan, tunnel, namespace, connections });
+        let handle = Arc::new(RouterHandle {
+            key: key.clone(),
+            plan: watch::Sender::new(plan),
+            tunnel,
+            egress: Egress::default(),
+            balancer_exposure: Arc::default(),
+            namespace,
+            connections: RwLock::default(),
+        });
         let mut tasks = services::start(host, &handle, &handle.namespace).await?;
         tasks.spawn(super::tunnel::forward(host.clone(), handle.clone()));
         Ok(Router { handle, path, ruleset: None, blocks: None, links: BTreeMap::new(), recovered, _tasks: tasks })
@@ -168,9 +180,11 @@ impl Router {
         if *self.handle.plan.borrow() != *plan {
             self.handle.plan.send_replace(plan.clone());
         }
+        self.handle.egress.prepare(&plan.faults);
         if let Err(error) = self.apply_rules(host, plan).await {
             return fail_all(plan, &error);
         }
+        self.handle.egress.apply(&plan.faults);
         let (redirects, none) = (redirects(host, plan, host_plan), Redirects::default());
         let mut results = Vec::new();
         for member in plan.members.values() {
@@ -234,7 +248,8 @@ impl Router {
         let mut listeners = JoinSet::new();
         let address = member.interface.private_address;
         if member.owner.instance().is_some() {
-            listeners.spawn(public::reconcile(self.handle.clone(), address, guest.clone()));
+            let exposure = connections.exposure.clone();
+            listeners.spawn(public::reconcile(self.handle.clone(), address, guest.clone(), exposure));
         }
         let redirects = redirects.clone();
         self.links.insert(name, Link { guest, redirects, connections, _public_listeners: listeners });

@@ -1,9 +1,9 @@
 //! Writes a router's nftables rules. They hold only numbers, addresses and generated names, never a user's text.
 
-use super::disruptions;
 use super::plan::{Member, VpcPlan, nth_address};
 use super::services::{PROXY, SERVICE_ADDRESSES};
 use super::tunnel::DEVICE;
+use super::{disruptions, faults};
 use breakwater_compute_contract::firewall::{ICMP, TCP, UDP};
 use breakwater_compute_contract::networks::{Peer, RESOLVER_ADDRESS, Rule};
 use ipnet::IpNet;
@@ -15,6 +15,7 @@ use std::net::SocketAddrV4;
 pub fn render(plan: &VpcPlan, api_reported: Option<SocketAddrV4>) -> String {
     let mut parts = group_chains(plan);
     parts.extend(disruptions::chains(plan));
+    parts.extend(faults::chains(plan));
     let (mut sources, mut egress, mut redirects, mut ingress) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let resolver = plan.network.blocks.first().map_or(RESOLVER_ADDRESS, |block| nth_address(*block, 2));
     for (address, member) in &plan.members {
@@ -93,7 +94,7 @@ pub fn chain(name: &str, rules: impl IntoIterator<Item = String>) -> String {
 }
 
 /// None if there are no elements, since nftables has no empty set literal.
-fn set(elements: impl IntoIterator<Item = impl Display>) -> Option<String> {
+pub fn set(elements: impl IntoIterator<Item = impl Display>) -> Option<String> {
     let elements: BTreeSet<_> = elements.into_iter().map(|element| element.to_string()).collect();
     (!elements.is_empty()).then(|| format!("{{ {} }}", Vec::from_iter(elements).join(", ")))
 }

@@ -69,7 +69,9 @@ async fn accept(host: Arc<Host>, router: Arc<RouterHandle>, service: Service, li
             Service::Metadata => connections.spawn(Purpose::Service, metadata::serve(host, caller.instance, stream)),
             Service::Packages => connections.spawn(Purpose::Service, packages::serve(host, stream)),
             Service::Api => connections.spawn(Purpose::Outbound, outbound::serve_api(host, stream)),
-            Service::Proxy => connections.spawn(Purpose::Outbound, outbound::serve(host, caller, stream)),
+            Service::Proxy => {
+                connections.spawn(Purpose::Outbound, outbound::serve(host, router.clone(), caller, stream))
+            }
         };
     }
 }

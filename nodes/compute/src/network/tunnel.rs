@@ -46,6 +46,9 @@ pub enum PeerRequest {
     RelayToBalancer { id: String, source: SocketAddrV4, destination: SocketAddrV4 },
 }
 
+/// The packets of a slow zone, with the time at which each is due.
+type DelayQueue = mpsc::Sender<(Instant, Bytes)>;
+
 pub struct Tunnel(AsyncFd<OwnedFd>);
 
 pub fn open_device() -> Result<File> {
@@ -83,7 +86,8 @@ fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
 
 /// Sends each packet that the router puts into the tunnel to the host of its destination.
 pub async fn forward(host: Arc<Host>, router: Arc<RouterHandle>) {
-    let (mut queues, mut senders) = (BTreeMap::new(), JoinSet::new());
+    let mut queues: BTreeMap<NodeName, (mpsc::Sender<Bytes>, Option<DelayQueue>)> = BTreeMap::new();
+    let mut senders = JoinSet::new();
     let mut buffer = vec![0; MTU];
     loop {
         let read = |device: &OwnedFd| Ok(rustix::io::read(device, &mut buffer[..])?);
@@ -95,16 +99,38 @@ pub async fn forward(host: Arc<Host>, router: Arc<RouterHandle>) {
                 continue;
             }
         };
-        let node = addresses(packet).and_then(|(_, destination)| router.plan.borrow().hosts.get(&destination).cloned());
-        if let Some(node) = node.filter(|node| *node != host.name) {
-            let queue = queues.entry(node).or_insert_with_key(|node| {
+        let next_hop = addresses(packet).and_then(|(_, destination)| {
+            let plan = router.plan.borrow();
+            let node = plan.hosts.get(&destination).filter(|node| **node != host.name)?;
+            Some((node.clone(), plan.faults.host_slowdowns.get(node).copied()))
+        });
+        if let Some((node, slowdown)) = next_hop {
+            let (queue, delayed) = queues.entry(node).or_insert_with_key(|node| {
                 let (queue, packets) = mpsc::channel(QUEUE_PACKETS_MAX);
                 senders.spawn(send(host.clone(), router.key.clone(), node.clone(), packets));
-                queue
+                (queue, None)
             });
-            let _ = queue.try_send(Bytes::copy_from_slice(packet));
+            match slowdown {
+                None => drop(queue.try_send(Bytes::copy_from_slice(packet))),
+                Some(slowdown) if rand::random::<u32>() < slowdown.loss => {}
+                Some(slowdown) => {
+                    let delayed = delayed.get_or_insert_with(|| {
+                        let (delayed, packets) = mpsc::channel(QUEUE_PACKETS_MAX);
+                        senders.spawn(delay(packets, queue.clone()));
+                        delayed
+                    });
+                    let _ = delayed.try_send((Instant::now() + slowdown.delay, Bytes::copy_from_slice(packet)));
+                }
+            }
         }
         tokio::task::coop::consume_budget().await;
+    }
+}
+
+async fn delay(mut packets: mpsc::Receiver<(Instant, Bytes)>, queue: mpsc::Sender<Bytes>) {
+    while let Some((due, packet)) = packets.recv().await {
+        tokio::time::sleep_until(due).await;
+        let _ = queue.try_send(packet);
     }
 }
 
