@@ -6,6 +6,7 @@
 //! This crate must not: know AWS's API, or how a host runs an instance.
 
 pub mod credentials;
+pub mod delays;
 pub mod disruptions;
 pub mod firewall;
 pub mod images;

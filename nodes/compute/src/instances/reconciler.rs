@@ -248,6 +248,9 @@ impl Reconciler {
         if let Some(retry_at) = self.attempts.retry_at.filter(|retry_at| *retry_at > Instant::now()) {
             return Some(retry_at - Instant::now());
         }
+        if super::boot_delay::is_running(&self.host, record) {
+            return Some(RETRY_DELAY);
+        }
         let result = match volume_progress(&self.host, record) {
             Ok(Some(progress)) => {
                 // Most volumes are ready sooner than a report would be stored.

@@ -2,7 +2,9 @@
 
 mod apply_policies;
 mod calls;
+mod delays;
 mod expire_activities;
+mod injected_errors;
 mod observations;
 mod publish_metrics;
 mod reconcile_groups;

@@ -1,5 +1,6 @@
 //! Collects the planner's input: EC2's records from their mirror, and the results of probes of hosts and targets.
 
+use super::delays;
 use crate::context::HostProbe;
 use crate::planner::{Check, InstanceStatus, Observed, Power};
 use crate::prelude::*;
@@ -87,9 +88,10 @@ impl Probes {
         }));
     }
 
-    fn status(&self, member: &Member, instance: Instance) -> InstanceStatus {
+    fn status(&self, member: &Member, instance: &Instance) -> InstanceStatus {
         let reason = instance
             .reason
+            .as_ref()
             .map_or_else(|| "The instance was stopped".to_owned(), |one| format!("{}: {}", one.code, one.message));
         let power = match instance.state {
             InstanceState::Pending => Power::Pending,
@@ -123,7 +125,11 @@ impl Probes {
         // An instance's record is older than its group's. So if the mirror is this far, a missing record has expired.
         let is_current = view.mirror.revision() >= stored.revision;
         let status = |member: &Member| match view.get::<Instance>(&group.scope.account, &member.id) {
-            Some(instance) => Some((member.id.clone(), self.status(member, instance))),
+            Some(instance) => {
+                let mut status = self.status(member, &instance);
+                delays::apply(ctx, group, member, &instance, &mut status);
+                Some((member.id.clone(), status))
+            }
             None if is_current && !view.exists::<Instance>(&group.scope.account, &member.id) => {
                 let (power, unknown) = (Power::Terminated("The instance no longer exists".to_owned()), Check::Unknown);
                 Some((

@@ -3,9 +3,11 @@
 mod alarm_actions;
 mod attributes;
 mod credits;
+mod delays;
 mod describe;
 mod from_template;
 mod hosts;
+pub(crate) mod impairments;
 mod key_formats;
 mod key_pairs;
 mod launch;
@@ -76,6 +78,9 @@ pub const OPERATIONS: Operations = &[
 pub fn start(ctx: &Arc<Context>) {
     ctx.platform.tasks.spawn(tasks::FinishAbandonedStops(ctx.clone()));
     ctx.platform.tasks.spawn(tasks::ExpireTerminated(ctx.clone()));
+    ctx.platform.tasks.spawn(impairments::FollowPowerInterruptions::new(ctx));
+    let mirror = ctx.platform.mirror(breakwater_rehearsal::PREFIX.as_bytes());
+    ctx.platform.tasks.spawn(delays::DrawDelays { ctx: ctx.clone(), mirror });
     let batcher = Batcher::start(MetricSender::new(ctx.platform.transport.clone(), ctx.parts.metric_replicas.clone()));
     ctx.platform.tasks.spawn(status_metrics::PublishStatusChecks { ctx: ctx.clone(), batcher });
 }

@@ -1,5 +1,6 @@
 //! Status checks and console output, which come from an instance's host.
 
+use super::delays;
 use super::describe::settle;
 use super::hosts::{self, Health};
 use super::record::{self, describe_state, named_or_all};
@@ -79,7 +80,7 @@ impl Ec2Operation for DescribeInstanceStatus {
         let names = instances.iter().filter(is_running).map(|instance| instance.host.clone()).collect();
         let reachable = hosts::probe(op.ctx, names).await;
         let describe = |instance: &Instance| {
-            let (system, own) = Check::both(instance, &reachable, store.now_unix_ms);
+            let (system, own) = delays::noticed(op.ctx, instance, Check::both(instance, &reachable, store.now_unix_ms));
             let status = json!({
                 "InstanceId": instance.id,
                 "AvailabilityZone": store.zone_name(&instance.zone),

@@ -1,7 +1,7 @@
 //! Publishes the status checks of running instances to CloudWatch. A control node does it, because a dead host can't.
 
-use super::hosts;
 use super::status::Check;
+use super::{delays, hosts};
 use crate::context::Context;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_metrics::{Batcher, Datum, MetricName, Stats, Unit};
@@ -47,7 +47,8 @@ impl Task for PublishStatusChecks {
         due.retain(|instance| instance.state == InstanceState::Running && !published.contains_key(&instance.id));
         let reachable = hosts::probe(&self.ctx, due.iter().map(|instance| instance.host.clone()).collect()).await;
         for batch in due.chunks(INSTANCES_PER_BATCH) {
-            let data = batch.iter().flat_map(|one| data(one, Check::both(one, &reachable, now_unix_ms), minute * 60));
+            let checks = |one| delays::noticed(&self.ctx, one, Check::both(one, &reachable, now_unix_ms));
+            let data = batch.iter().flat_map(|one| data(one, checks(one), minute * 60));
             let submitted = self.batcher.submit(data.collect()).await;
             // A batch that failed may have been stored, so it isn't sent again.
             published.extend(batch.iter().map(|instance| (instance.id.clone(), minute)));
