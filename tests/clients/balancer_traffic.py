@@ -35,6 +35,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(self.rfile.readline().upper())
             self.close_connection = True
             return
+        if kind == "close":
+            self.close_connection = True
+            return
+        if kind == "keep-alive":
+            self.connection.settimeout(float(argument))
         time.sleep(float(argument) if kind == "sleep" else 0)
         is_sick = kind == "health" and os.path.exists("/tmp/sick")
         report = dict(target=self.connection.getsockname(), peer=self.client_address[0], headers=dict(self.headers))

@@ -3,6 +3,7 @@
 use crate::services::Endpoints;
 use breakwater_balancer_contract::routes::Routes;
 use breakwater_consensus::Member;
+use breakwater_rehearsal::Behaviour;
 use breakwater_resources::{Pass, Platform, Task, TaskError, crash_guard};
 use breakwater_storage::StorageError;
 use parking_lot::Mutex;
@@ -29,6 +30,7 @@ impl Health {
 
     pub fn watch(&self, platform: &Arc<Platform>, endpoints: Endpoints) {
         platform.tasks.spawn(FindDegraded { endpoints: endpoints.clone(), degraded: self.degraded.clone() });
+        tokio::spawn(crate::names::start_when_needed(platform.clone(), endpoints.clone()));
         self.services.get_or_init(|| (platform.clone(), endpoints));
     }
 
@@ -47,12 +49,17 @@ impl Health {
 
     /// Adds the routes to databases, caches and DNS names, for the edge.
     pub fn describe_routes(&self, status: &mut Value) {
-        let Some((platform, (rds, dax, caches, names))) = self.services.get() else { return };
+        let Some((platform, endpoints @ (rds, dax, caches, names))) = self.services.get() else { return };
         let mut routes = rds.hosts.routes(&rds.addresses);
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));
+        let goes_silent = |account: &_| platform.rehearsals.active(account, Behaviour::AlbDeadTarget).is_some();
+        let mut names = Routes::read(names, &platform.nodes, &goes_silent, platform.clock.unix_ms());
+        if let Some(names) = &mut names {
+            crate::names::extend_routes(platform, endpoints, &mut routes, names);
+        }
         status["databases"] = routes.into();
-        status["names"] = json!(Routes::read(names, &platform.nodes, platform.clock.unix_ms()));
+        status["names"] = json!(names);
     }
 }
 

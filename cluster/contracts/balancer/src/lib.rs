@@ -6,6 +6,8 @@
 
 pub mod balancers;
 pub mod names;
+pub mod node_addresses;
 pub mod routes;
 pub mod targets;
 pub mod tls;
+pub mod traffic;

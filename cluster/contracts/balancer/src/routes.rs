@@ -2,13 +2,14 @@
 
 use crate::balancers::LoadBalancer;
 use crate::names::{DnsName, NameTarget, PREFIX};
+use crate::node_addresses::Dns;
 use breakwater_compute_contract::View;
 use breakwater_compute_contract::disruptions;
 use breakwater_compute_contract::firewall::TCP;
 use breakwater_compute_contract::networks::{NetworkInterface, Peer, Rule, SecurityGroup};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
-use breakwater_types::NodeKind;
+use breakwater_types::{AccountId, NodeKind};
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,6 +25,9 @@ pub struct Routes {
     /// The revision of the control store that they were read at.
     pub revision: u64,
     pub routes: Vec<Route>,
+    /// Present while an account has real names, or a fault affects those of services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<Dns>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +45,12 @@ pub enum RouteTarget {
         hosts: Vec<IpAddr>,
         /// The clients that its security groups admit.
         sources: Vec<Ipv4Net>,
+        /// Whether connections to a lost node go silent, as in rehearsal mode. Otherwise they are closed.
+        #[serde(default)]
+        goes_silent: bool,
+        /// If so, the hosts whose node is in an isolated subnet.
+        #[serde(default)]
+        isolated_hosts: Vec<IpAddr>,
     },
     PublicAddress(Ipv4Addr),
 }
@@ -100,7 +110,12 @@ pub fn allowed_sources(rules: &[Rule], port: u16) -> Vec<Ipv4Net> {
 
 impl Routes {
     /// `nodes` mirrors the records of nodes. Returns None until both mirrors are filled.
-    pub fn read(view: &View, nodes: &Mirror, now_unix_ms: i64) -> Option<Routes> {
+    pub fn read(
+        view: &View,
+        nodes: &Mirror,
+        goes_silent: &dyn Fn(&AccountId) -> bool,
+        now_unix_ms: i64,
+    ) -> Option<Routes> {
         let revision = view.mirror.revision();
         if revision == 0 || nodes.revision() == 0 {
             return None;
@@ -115,11 +130,13 @@ impl Routes {
                 vec![Route { address: name.address, port: PUBLIC_PORT, target: RouteTarget::PublicAddress(*to) }]
             }
             Some(NameTarget::LoadBalancer(id)) => match view.get(&name.account, id) {
-                Some(balancer) => balancer_routes(view, name.address, &balancer, &hosts, now_unix_ms),
+                Some(balancer) => {
+                    balancer_routes(view, name.address, &balancer, &hosts, goes_silent(&name.account), now_unix_ms)
+                }
                 None => Vec::new(),
             },
         });
-        Some(Routes { revision, routes: routes.collect() })
+        Some(Routes { revision, routes: routes.collect(), dns: None })
     }
 }
 
@@ -128,17 +145,24 @@ fn balancer_routes(
     address: Ipv4Addr,
     balancer: &LoadBalancer,
     hosts: &[NodeRecord],
+    goes_silent: bool,
     now_unix_ms: i64,
 ) -> Vec<Route> {
-    let mut interfaces = read_interfaces(view, balancer);
+    let interfaces = read_interfaces(view, balancer);
     let rules = interfaces.first().map(|interface| read_rules(view, interface)).unwrap_or_default();
     let disruptions = disruptions::read_active(view, &balancer.account, now_unix_ms);
-    interfaces.retain(|interface| !disruptions::is_isolated(&disruptions, &interface.subnet_id));
-    let has_node = |host: &&NodeRecord| interfaces.iter().any(|interface| host.zone.as_ref() == Some(&interface.zone));
-    let hosts: Vec<_> = hosts.iter().filter(has_node).map(|host| host.rpc.ip()).collect();
+    let hosts_of = |is_isolated: bool| {
+        let interfaces = interfaces.iter();
+        let selected = interfaces.filter(|one| disruptions::is_isolated(&disruptions, &one.subnet_id) == is_isolated);
+        let has_node = |host: &&NodeRecord| selected.clone().any(|one| host.zone.as_ref() == Some(&one.zone));
+        hosts.iter().filter(has_node).map(|host| host.rpc.ip()).collect::<Vec<_>>()
+    };
+    let isolated_hosts = if goes_silent { hosts_of(true) } else { Vec::new() };
+    let hosts = hosts_of(false);
     let route = |port| {
         let (id, hosts, sources) = (balancer.id.clone(), hosts.clone(), allowed_sources(&rules, port));
-        Route { address, port, target: RouteTarget::Balancer { id, hosts, sources } }
+        let isolated_hosts = isolated_hosts.clone();
+        Route { address, port, target: RouteTarget::Balancer { id, hosts, sources, goes_silent, isolated_hosts } }
     };
     balancer.listeners.iter().map(|listener| route(listener.port)).collect()
 }

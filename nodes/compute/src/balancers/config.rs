@@ -18,6 +18,7 @@ use breakwater_balancer_contract::tls::{Tls, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddrV4};
 
+mod rehearsal;
 #[cfg(test)]
 mod tests;
 
@@ -53,6 +54,8 @@ pub struct Environment {
     pub user: u32,
     /// The edge's address, if standard input is a TCP listener for it.
     pub edge: Option<IpAddr>,
+    /// Whether the node is or has been in rehearsal mode.
+    pub has_rehearsed: bool,
 }
 
 fn section(header: &str, lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
@@ -65,9 +68,13 @@ pub fn backend_name(group_id: &str) -> String {
 }
 
 /// What follows a server's name. Unless the pool is configured, a server that is added at runtime reuses no connection.
-pub fn server_arguments(group: &TargetGroup, address: SocketAddrV4) -> String {
+pub fn server_arguments(plan: &NodePlan, group: &TargetGroup, address: SocketAddrV4) -> String {
     let slow_start = if group.slow_start_s > 0 { format!(" slowstart {}s", group.slow_start_s) } else { String::new() };
-    format!("{address} pool-max-conn -1 pool-purge-delay 5s{slow_start}")
+    let pool = match plan.mode.keep_alive_seed {
+        Some(_) => rehearsal::pool_arguments(&plan.balancer),
+        None => "pool-purge-delay 5s".to_owned(),
+    };
+    format!("{address} pool-max-conn -1 {pool}{slow_start}")
 }
 
 /// The section that differs for each process.
@@ -76,8 +83,8 @@ pub fn render_runtime_socket(file: &str) -> String {
 }
 
 pub fn render(plan: &NodePlan, environment: Environment, servers: &Servers) -> String {
-    let mut sections = vec![global(plan, environment.user), defaults(plan.balancer.idle_timeout_s)];
-    let mut frontend = frontend(&plan.balancer, environment.edge);
+    let mut sections = vec![global(plan, environment.user), defaults(plan)];
+    let mut frontend = before_rules(&plan.balancer);
     let mut backends = vec![section(&format!("backend {UNAVAILABLE}"), ["http-request return status 503"])];
     for listener in &plan.balancer.listeners {
         for (index, rule) in listener.rules.iter().enumerate() {
@@ -105,9 +112,15 @@ pub fn render(plan: &NodePlan, environment: Environment, servers: &Servers) -> S
         }
     }
     frontend.push(format!("default_backend {UNAVAILABLE}"));
-    sections.push(section(&format!("frontend {FRONTEND}"), frontend));
+    let mut binds = binds(&plan.balancer, environment.edge);
+    if plan.mode.is_on() {
+        sections.extend(rehearsal::frontends(&plan.balancer, binds, frontend));
+    } else {
+        binds.extend(environment.has_rehearsed.then(|| rehearsal::RELAY_BIND.to_owned()));
+        sections.push(section(&format!("frontend {FRONTEND}"), binds.into_iter().chain(frontend)));
+    }
     sections.extend(backends);
-    sections.extend(plan.groups.values().map(|group| group_backend(&plan.balancer, group, servers.get(&group.id))));
+    sections.extend(plan.groups.values().map(|group| group_backend(plan, environment, group, servers.get(&group.id))));
     if has_tls(&plan.balancer) {
         sections.extend(relay(&plan.balancer, environment.edge));
     }
@@ -133,25 +146,25 @@ fn global(plan: &NodePlan, user: u32) -> String {
     section("global", lines)
 }
 
-fn defaults(idle_timeout_s: u32) -> String {
-    let fixed = [
-        "mode http",
-        "option redispatch 1",
-        "retry-on conn-failure empty-response",
-        "http-reuse always",
+fn defaults(plan: &NodePlan) -> String {
+    let is_strict = plan.mode.has_dead_target;
+    let retry_on = if plan.mode.is_on() { "retry-on conn-failure" } else { "retry-on conn-failure empty-response" };
+    let mut fixed = vec!["mode http", "option redispatch 1", retry_on, "http-reuse always"];
+    if !is_strict {
         // Without probes, a request to a zone that died after receiving it would wait for the idle timeout.
-        "option srvtcpka",
-        "srvtcpka-idle 2s",
-        "srvtcpka-intvl 1s",
-        "srvtcpka-cnt 3",
+        fixed.extend(["option srvtcpka", "srvtcpka-idle 2s", "srvtcpka-intvl 1s", "srvtcpka-cnt 3"]);
+    }
+    fixed.extend([
         // A process that is being replaced would otherwise close a connection just as its client sends a request.
         "option idle-close-on-response",
         r#"http-error status 503 content-type text/plain string "The load balancer can't connect to a target.\n""#,
-    ];
+    ]);
     let idle = ["client", "server", "tunnel", "http-request", "http-keep-alive"];
-    let idle = idle.map(|name| format!("timeout {name} {}s", idle_timeout_s.max(1)));
-    let connect = [format!("timeout connect {CONNECT_TIMEOUT_MS}ms"), format!("retries {RETRIES}")];
-    section("defaults", fixed.map(str::to_owned).into_iter().chain(idle).chain(connect))
+    let idle = idle.map(|name| format!("timeout {name} {}s", plan.balancer.idle_timeout_s.max(1)));
+    let (timeout_ms, retries) =
+        if is_strict { (rehearsal::CONNECT_TIMEOUT_S * 1_000, 0) } else { (CONNECT_TIMEOUT_MS, RETRIES) };
+    let connect = [format!("timeout connect {timeout_ms}ms"), format!("retries {retries}")];
+    section("defaults", fixed.into_iter().map(str::to_owned).chain(idle).chain(connect))
 }
 
 fn increment(variable: &str) -> String {
@@ -205,7 +218,7 @@ fn edge_binds(edge: Option<IpAddr>) -> Vec<String> {
     lines
 }
 
-fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
+fn binds(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
     let mut lines =
         if has_tls(balancer) { vec![format!("bind abns@{PLAIN_SOCKET} accept-proxy")] } else { edge_binds(edge) };
     for Listener { port, tls, .. } in &balancer.listeners {
@@ -217,6 +230,11 @@ fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
             ]),
         }
     }
+    lines
+}
+
+fn before_rules(balancer: &LoadBalancer) -> Vec<String> {
+    let mut lines = Vec::new();
     if balancer.drops_invalid_headers {
         lines.push("option http-restrict-req-hdr-names delete".to_owned());
     }
@@ -225,6 +243,12 @@ fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
         lines.extend(NORMALIZE_PATH.map(str::to_owned));
     }
     lines.push("http-request set-var(txn.draw) rand".to_owned());
+    lines.extend(count_own_responses());
+    lines
+}
+
+fn count_own_responses() -> Vec<String> {
+    let mut lines = Vec::new();
     for (name, (first, last)) in BALANCER_COUNTERS.iter().filter_map(|(name, statuses)| Some((name, (*statuses)?))) {
         let count = increment(&metrics::balancer_variable(name));
         lines.push(format!("http-after-response {count} if {NO_RESPONSE} {{ status {first}:{last} }}"));
@@ -354,7 +378,13 @@ fn request_headers(balancer: &LoadBalancer) -> Vec<String> {
     lines.into_iter().map(str::to_owned).chain(traces).map(|action| format!("http-request {action}")).collect()
 }
 
-fn group_backend(balancer: &LoadBalancer, group: &TargetGroup, servers: Option<&BTreeSet<SocketAddrV4>>) -> String {
+fn group_backend(
+    plan: &NodePlan,
+    environment: Environment,
+    group: &TargetGroup,
+    servers: Option<&BTreeSet<SocketAddrV4>>,
+) -> String {
+    let balancer = &plan.balancer;
     let name = backend_name(&group.id);
     let variable = |counter| metrics::group_variable(&group.id, counter);
     let algorithm = match group.algorithm {
@@ -374,6 +404,8 @@ fn group_backend(balancer: &LoadBalancer, group: &TargetGroup, servers: Option<&
     lines.push("http-request return status 503 if { nbsrv eq 0 } !{ stopping }".to_owned());
     lines.push("http-request disable-l7-retry unless { method GET HEAD OPTIONS }".to_owned());
     lines.extend(request_headers(balancer));
+    lines.extend(rehearsal::forwarded_protocol(balancer).filter(|_| environment.has_rehearsed));
+    lines.extend(plan.mode.keep_alive_seed.into_iter().flat_map(|seed| rehearsal::choose_pool(balancer, seed)));
     let response_time = variable(GroupCounter::ResponseTimeUs);
     lines.extend([
         format!("http-request {}", increment(&variable(GroupCounter::Requests))),
@@ -391,6 +423,6 @@ fn group_backend(balancer: &LoadBalancer, group: &TargetGroup, servers: Option<&
     lines.push(format!("http-after-response set-status 504 if {is_unconnected} {is_late}"));
     lines.push(format!("http-after-response set-status 502 if {is_unconnected}"));
     let servers = servers.into_iter().flatten();
-    lines.extend(servers.map(|address| format!("server {address} {}", server_arguments(group, *address))));
+    lines.extend(servers.map(|address| format!("server {address} {}", server_arguments(plan, group, *address))));
     section(&format!("backend {name}"), lines)
 }

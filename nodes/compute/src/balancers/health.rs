@@ -12,6 +12,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 #[derive(Clone, Debug)]
 pub struct TargetState {
     pub health: Health,
+    /// Whether a new target is treated as at AWS: it gets no additional checks, and stays the last resort if it fails one.
+    pub is_strict: bool,
     /// A request has failed on it, and no probe has connected since. This takes it out of service, but isn't reported.
     is_suspect: bool,
     /// The number of consecutive results that contradict `health`.
@@ -41,7 +43,16 @@ impl Schedule {
 impl TargetState {
     pub fn new(health: Health) -> TargetState {
         let (check, probe) = Default::default();
-        TargetState { health, is_suspect: false, streak: 0, first_failure: None, last_result: None, check, probe }
+        TargetState {
+            health,
+            is_strict: false,
+            is_suspect: false,
+            streak: 0,
+            first_failure: None,
+            last_result: None,
+            check,
+            probe,
+        }
     }
 
     pub fn has_result(&self) -> bool {
@@ -51,8 +62,8 @@ impl TargetState {
     /// Returns whether the caller must run a check now.
     pub fn start_check(&mut self, check: &HealthCheck, now: Instant) -> bool {
         let interval = match (self.health, self.last_result) {
-            (Health::Initial, Some(Health::ConnectionFailed)) => INITIAL_REFUSED_INTERVAL,
-            (Health::Initial, _) => INITIAL_INTERVAL,
+            (Health::Initial, Some(Health::ConnectionFailed)) if !self.is_strict => INITIAL_REFUSED_INTERVAL,
+            (Health::Initial, _) if !self.is_strict => INITIAL_INTERVAL,
             _ => Duration::from_secs(check.interval_s.into()),
         };
         self.check.start_if_due(interval, now)
@@ -65,7 +76,10 @@ impl TargetState {
         }
         self.last_result = Some(result);
         let is_pass = result == Health::Healthy;
-        let is_decided = if self.health == Health::Initial {
+        let is_decided = if self.health == Health::Initial && self.is_strict {
+            self.streak += 1;
+            is_pass || self.streak >= check.unhealthy_threshold
+        } else if self.health == Health::Initial {
             // The additional checks of a new target don't shorten the time that it has to start.
             let grace_s = u64::from(check.interval_s) * u64::from(check.unhealthy_threshold.saturating_sub(1));
             is_pass || now.duration_since(*self.first_failure.get_or_insert(now)).as_secs() >= grace_s
@@ -100,7 +114,7 @@ impl TargetState {
     pub fn rank(&self, is_preferred_zone: bool) -> Option<(bool, bool, bool, bool)> {
         let is_new = self.health == Health::Initial;
         let rank = (is_new, self.health != Health::Healthy, self.is_suspect, !is_preferred_zone);
-        (!is_new || self.last_result.is_none()).then_some(rank)
+        (!is_new || self.is_strict || self.last_result.is_none()).then_some(rank)
     }
 }
 
@@ -135,6 +149,21 @@ mod tests {
     fn a_new_target_is_healthy_at_its_first_pass_and_unhealthy_only_after_the_usual_time() {
         assert_eq!(run(Initial, &[(0, ConnectionFailed), (1, TimedOut), (2, Healthy)]), [Initial, Initial, Healthy]);
         assert_eq!(run(Initial, &[(0, TimedOut), (9, TimedOut), (10, TimedOut)]), [Initial, Initial, TimedOut]);
+    }
+
+    #[test]
+    fn a_strict_new_target_is_checked_only_at_its_group_s_interval() {
+        let start = Instant::now();
+        for (second_result, expected) in [(Healthy, Healthy), (TimedOut, TimedOut)] {
+            let mut state = TargetState { is_strict: true, ..TargetState::new(Initial) };
+            assert!(state.start_check(&CHECK, start));
+            state.finish_check(ConnectionFailed, &CHECK, start);
+            assert!(state.health == Initial && state.rank(true) > TargetState::new(TimedOut).rank(true));
+            assert!(!state.start_check(&CHECK, start + Duration::from_secs(9)));
+            assert!(state.start_check(&CHECK, start + Duration::from_secs(10)));
+            state.finish_check(second_result, &CHECK, start + Duration::from_secs(10));
+            assert_eq!(state.health, expected);
+        }
     }
 
     #[test]

@@ -14,11 +14,14 @@ mod metrics;
 mod node;
 mod plan;
 mod process;
+mod rehearsal;
 mod runtime;
 mod targets;
+mod traffic;
 
 pub use process::{STEP, program, run_step};
 pub use runtime::fuzz_haproxy;
+pub use traffic::report_traffic;
 
 use crate::host::Host;
 use anyhow::{Context, Result};
@@ -56,6 +59,8 @@ struct Serving {
     balancer_id: String,
     sockets: NodeSockets,
     targets: Vec<TargetReport>,
+    plan: Arc<plan::NodePlan>,
+    runtime: runtime::Runtime,
 }
 
 /// It has a directory for each node, named after its interface.
@@ -83,6 +88,7 @@ pub async fn recover(host: &Arc<Host>) -> Result<()> {
 /// Reconciles until the compute-node stops. If it returns, the compute-node restarts.
 pub async fn run(host: Arc<Host>) -> Result<()> {
     let mut changed = host.view.mirror.changed();
+    let mut rehearsals = host.rehearsals.changed();
     let mut recovered = std::mem::take(&mut *host.balancers.recovered.lock());
     let (mut tasks, mut senders) = (JoinSet::new(), BTreeMap::new());
     loop {
@@ -103,6 +109,7 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
         }
         tokio::select! {
             result = changed.changed() => result?,
+            result = rehearsals.changed() => result?,
             Some(id) = tasks.join_next() => drop(senders.remove(&id?)),
         }
     }

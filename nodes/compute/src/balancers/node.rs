@@ -4,6 +4,7 @@ use super::config::{self, Environment, ROOT_DIRECTORY, Servers, backend_name};
 use super::metrics::{self, Meter};
 use super::plan::NodePlan;
 use super::process::{self, NAMESPACE_FILE, Process};
+use super::rehearsal::Kernel;
 use super::runtime::Statistics;
 use super::targets::{TargetKey, Targets};
 use super::{Serving, certificates, directory};
@@ -30,10 +31,12 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 const START_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// A new node waits this long for the first checks, so that it doesn't respond with 503 beside nodes that have targets.
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Other hosts may not accept the packets of a new node yet, so in rehearsal mode too it repeats failed checks this long.
+const QUICK_CHECKS_TIME: Duration = Duration::from_secs(10);
 /// The user `nobody` among the ids of instances.
 const USER_OFFSET: u32 = 65_534;
 /// A connection fails after about 3 s without an acknowledgement, so that a request to a dead zone is retried.
-const PARAMETERS: &[(&str, &str)] = &[("ipv4/tcp_retries2", "3")];
+pub const PARAMETERS: &[(&str, &str)] = &[("ipv4/tcp_retries2", "3")];
 
 /// What the next compute-node needs to take over a running HAProxy.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +63,7 @@ pub struct Node {
     directory: PathBuf,
     /// With the time at which it was connected to the VPC.
     namespace: Option<(Namespace, Instant)>,
+    kernel: Kernel,
     edge_listener: Option<TcpListener>,
     current: Option<Proxy>,
     /// They finish their connections.
@@ -92,9 +96,11 @@ pub async fn remove(host: &Host, interface_id: &str) {
 
 impl Node {
     pub fn new(host: &Arc<Host>, plan: Arc<NodePlan>) -> Node {
+        let directory = directory(host).join(&plan.interface_id);
         Node {
             host: host.clone(),
-            directory: directory(host).join(&plan.interface_id),
+            kernel: Kernel::new(&directory),
+            directory,
             plan,
             namespace: None,
             edge_listener: None,
@@ -181,7 +187,9 @@ impl Node {
                 self.namespace.insert(connected).clone()
             }
         };
-        self.targets.update(&self.plan, &namespace);
+        let applied = self.kernel.apply(self.plan.mode, &self.directory, &namespace).await;
+        let is_strict = self.plan.mode.has_dead_target && connected.elapsed() > QUICK_CHECKS_TIME;
+        self.targets.update(&self.plan, &namespace, is_strict);
         // If a new configuration fails, the current process still follows the targets.
         let started = self.start_if_needed().await;
         self.update_servers().await?;
@@ -190,7 +198,7 @@ impl Node {
         if Instant::now() >= self.next_sample {
             self.sample().await?;
         }
-        self.save().and(started)
+        self.save().and(started).and(applied)
     }
 
     fn remove_exited(&mut self) {
@@ -223,7 +231,8 @@ impl Node {
         let settings = &self.host.settings;
         let (address, user) = (settings.common.address, self.host.sandbox.first_instance_id() + USER_OFFSET);
         // The region's AWS endpoint is at the edge.
-        let environment = Environment { user, edge: (!address.is_loopback()).then(|| settings.network.api.ip()) };
+        let edge = (!address.is_loopback()).then(|| settings.network.api.ip());
+        let environment = Environment { user, edge, has_rehearsed: self.kernel.has_rehearsed };
         let config = config::render(&self.plan, environment, &Servers::new());
         if self.current.as_ref().is_some_and(|proxy| proxy.config == config) || Instant::now() < self.next_start {
             return Ok(());
@@ -259,7 +268,7 @@ impl Node {
         let mut statistics = runtime.statistics().await?;
         for (key, server) in &statistics.servers {
             let before = proxy.statistics.as_ref().and_then(|previous| previous.servers.get(key));
-            if server.failures > before.map_or(0, |before| before.failures) {
+            if !self.plan.mode.has_dead_target && server.failures > before.map_or(0, |before| before.failures) {
                 self.targets.suspect(&key.0, key.1);
             }
         }
@@ -273,7 +282,8 @@ impl Node {
             for address in &desired {
                 let server = statistics.servers.get(&(backend.clone(), *address));
                 if server.is_none() {
-                    runtime.add_server(&backend, *address, &config::server_arguments(group, *address)).await?;
+                    let arguments = config::server_arguments(&self.plan, group, *address);
+                    runtime.add_server(&backend, *address, &arguments).await?;
                 }
                 if server.is_none_or(|server| !server.is_enabled) {
                     runtime.enable_server(&backend, *address, group.stickiness_s.is_some()).await?;
@@ -323,6 +333,8 @@ impl Node {
             balancer_id: self.plan.balancer.id.clone(),
             sockets: NodeSockets { directory: self.directory.clone(), port: current.edge_port },
             targets,
+            plan: self.plan.clone(),
+            runtime: current.process.runtime.clone(),
         };
         self.host.balancers.serving.lock().insert(self.plan.interface_id.clone(), serving);
     }

@@ -1,10 +1,10 @@
 //! The nodes that this host should have, as derived from the records.
 
+use super::rehearsal::Mode;
 use crate::host::Host;
 use breakwater_balancer_contract::balancers::{Action, LoadBalancer};
 use breakwater_balancer_contract::routes::read_interfaces;
 use breakwater_balancer_contract::targets::{Target, TargetGroup};
-use breakwater_compute_contract::View;
 use breakwater_compute_contract::networks::Subnet;
 use breakwater_types::Zone;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,7 @@ pub struct NodePlan {
     pub groups: BTreeMap<String, TargetGroup>,
     /// The addresses of the targets in this zone.
     pub local_targets: BTreeSet<Ipv4Addr>,
+    pub mode: Mode,
 }
 
 pub fn target_address(target: &Target) -> SocketAddrV4 {
@@ -28,12 +29,12 @@ pub fn target_address(target: &Target) -> SocketAddrV4 {
 /// Returns the plans by the id of the node's interface.
 pub fn read(host: &Host) -> BTreeMap<String, Arc<NodePlan>> {
     let Some(zone) = &host.settings.common.zone else { return BTreeMap::new() };
-    let plans =
-        host.view.all::<LoadBalancer>().into_iter().filter_map(|balancer| read_node(&host.view, zone, balancer));
+    let plans = host.view.all::<LoadBalancer>().into_iter().filter_map(|balancer| read_node(host, zone, balancer));
     plans.map(|plan| (plan.interface_id.clone(), Arc::new(plan))).collect()
 }
 
-fn read_node(view: &View, zone: &Zone, balancer: LoadBalancer) -> Option<NodePlan> {
+fn read_node(host: &Host, zone: &Zone, balancer: LoadBalancer) -> Option<NodePlan> {
+    let view = &host.view;
     let interfaces = read_interfaces(view, &balancer);
     let interface_id = interfaces.iter().find(|interface| interface.zone == *zone)?.id.clone();
     let subnets: Vec<Subnet> = view.of_account(&balancer.account);
@@ -54,5 +55,6 @@ fn read_node(view: &View, zone: &Zone, balancer: LoadBalancer) -> Option<NodePla
         local_targets.extend(local.map(|target| target.address));
         groups.insert(id.clone(), group);
     }
-    Some(NodePlan { balancer, interface_id, groups, local_targets })
+    let mode = Mode::read(&host.rehearsals, &balancer.account);
+    Some(NodePlan { balancer, interface_id, groups, local_targets, mode })
 }

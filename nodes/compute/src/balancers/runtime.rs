@@ -1,6 +1,7 @@
 //! The client of HAProxy's runtime socket.
 
 use anyhow::{Context, Result, ensure};
+use breakwater_balancer_contract::traffic::Counters;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -21,6 +22,7 @@ pub async fn connect(directory: &Path, file: &str) -> io::Result<UnixStream> {
     UnixStream::connect(format!("/proc/self/fd/{}/{file}", directory.as_raw_fd())).await
 }
 
+#[derive(Clone)]
 pub struct Runtime {
     pub directory: PathBuf,
     pub file: String,
@@ -31,6 +33,7 @@ pub struct Runtime {
 pub struct Statistics {
     pub open_connections: u64,
     pub connections: u64,
+    pub requests: u64,
     pub bytes: u64,
     /// By backend.
     pub connection_errors: BTreeMap<String, u64>,
@@ -44,6 +47,7 @@ pub struct Server {
     pub requests: u32,
     /// The attempts that got no response, whether or not they were retried.
     pub failures: u64,
+    pub counters: Counters,
 }
 
 impl Runtime {
@@ -121,12 +125,22 @@ fn parse_statistics(text: &str) -> Option<Statistics> {
             "FRONTEND" if proxy == super::config::FRONTEND => {
                 statistics.open_connections = sum(&["scur"]);
                 statistics.connections = sum(&["conn_tot"]);
+                statistics.requests = sum(&["req_tot"]);
                 statistics.bytes = sum(&["bin", "bout"]);
             }
             "BACKEND" => drop(statistics.connection_errors.insert(proxy, sum(&["econ", "wretr", "wredis"]))),
             name => {
                 let Ok(address) = name.parse() else { continue };
+                // `eresp` counts some failures twice, and also those in a response's body.
+                let unanswered = sum(&["stot"]).saturating_sub(sum(&["hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx"]));
+                let counters = Counters {
+                    requests: sum(&["stot"]),
+                    target_5xx: sum(&["hrsp_5xx"]),
+                    balancer_5xx: sum(&["econ", "eresp"]).min(unanswered),
+                    latency_ms: u32::try_from(sum(&["rtime"])).unwrap_or(u32::MAX),
+                };
                 let server = Server {
+                    counters,
                     is_enabled: !field("status")?.starts_with("MAINT"),
                     requests: u32::try_from(sum(&["scur", "qcur"])).unwrap_or(u32::MAX),
                     failures: sum(&["econ", "eresp", "wretr", "wredis"]),
@@ -153,13 +167,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_request_without_a_response_counts_once() {
+        let text = "# pxname,svname,status,stot,hrsp_2xx,hrsp_5xx,econ,eresp,rtime\ng,10.0.0.4:80,UP,20,14,2,1,6,9\n";
+        let counters = parse_statistics(text).unwrap().servers.into_values().next().unwrap().counters;
+        assert_eq!(counters, Counters { requests: 20, target_5xx: 2, balancer_5xx: 4, latency_ms: 9 });
+    }
+
+    #[test]
     fn statistics_are_read_by_the_names_of_their_columns() {
         let text = "# pxname,svname,scur,bin,bout,econ,wredis,status,conn_tot,\nlisteners,FRONTEND,2,10,5,,,OPEN,7,\n\
                     g,10.0.0.4:80,3,1,1,1,2,MAINT,,\ng,BACKEND,3,1,1,1,4,UP,,\n\n";
-        let server = Server { is_enabled: false, requests: 3, failures: 3 };
+        let server = Server { is_enabled: false, requests: 3, failures: 3, counters: Counters::default() };
         let expected = Statistics {
             open_connections: 2,
             connections: 7,
+            requests: 0,
             bytes: 15,
             connection_errors: [("g".to_owned(), 5)].into(),
             servers: [(("g".to_owned(), "10.0.0.4:80".parse().unwrap()), server)].into(),

@@ -49,12 +49,13 @@ impl Targets {
     }
 
     /// Adds and removes targets, and starts the checks that are due.
-    pub fn update(&mut self, plan: &NodePlan, namespace: &Namespace) {
+    pub fn update(&mut self, plan: &NodePlan, namespace: &Namespace, is_strict: bool) {
         let (mut previous, now) = (std::mem::take(&mut self.states), Instant::now());
         for group in plan.groups.values() {
             for target in group.targets.iter().filter(|target| target.draining_until_unix_ms.is_none()) {
                 let key = TargetKey::new(group, target);
                 let mut state = previous.remove(&key).unwrap_or_else(|| TargetState::new(Health::Initial));
+                state.is_strict = is_strict;
                 if state.start_check(&group.check, now) {
                     let (key, namespace, check) = (key.clone(), namespace.clone(), group.check.clone());
                     self.running.spawn(async move {

@@ -64,6 +64,11 @@ impl Host {
     pub async fn lost(&self) {
         self.lost.notified().await;
     }
+
+    pub fn is_serving(&self, balancer_id: &str) -> bool {
+        let observed = self.observed.lock();
+        observed.rank() == Rank::Responding && observed.nodes.contains_key(balancer_id)
+    }
 }
 
 pub struct Hosts {
@@ -108,6 +113,20 @@ impl Hosts {
         *turn = turn.wrapping_add(1);
         nodes[..best].rotate_left(*turn % best.max(1));
         nodes.into_iter().map(|(_, host, sockets)| (host, sockets)).collect()
+    }
+
+    /// Asks the host now whether its compute-node is running. Fails if there is no response in time.
+    pub async fn is_running(&self, host: &Host) -> Result<bool, tokio::time::error::Elapsed> {
+        let page = tokio::time::timeout(LOST, status_page::fetch((host.address, self.status_port).into(), "/status"));
+        Ok(page.await?.is_ok_and(|page| page.get("balancers").is_some()))
+    }
+
+    /// The sockets of a load balancer's node, and whether its compute-node refuses probes. None if the host is lost.
+    pub fn node(&self, id: &str, address: IpAddr) -> Option<(NodeSockets, bool)> {
+        let host = self.all.lock().get(&address)?.clone();
+        let observed = host.observed.lock();
+        let sockets = observed.nodes.get(id).filter(|_| observed.silence() < LOST)?;
+        Some((sockets.clone(), observed.is_refusing))
     }
 
     async fn probe(self: Arc<Self>, host: Arc<Host>) {

@@ -4,13 +4,21 @@
 //! instance's public address. The routes come from the control nodes, and stay in effect while none responds.
 
 mod addresses;
+mod dns;
 mod hosts;
+mod node_loss;
+mod silent_addresses;
+
+pub use dns::DnsServer;
 
 use breakwater_balancer_contract::routes::{NodeSockets, Route, RouteTarget, Routes};
+use breakwater_names_contract::Table;
 use breakwater_net::{Listener, Stream};
 use hosts::Hosts;
+use node_loss::NodeLink;
 use serde::Deserialize;
 use serde_json::Value;
+use silent_addresses::SilentAddresses;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -20,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -43,7 +51,8 @@ pub fn update_routes(current: &mut Routes, pages: &[Option<Value>]) -> bool {
     let is_complete = all.len() == pages.len();
     match all.into_iter().max_by_key(|routes| routes.revision) {
         Some(newest) if is_complete || newest.revision >= current.revision => {
-            std::mem::replace(current, newest).routes != current.routes
+            let previous = std::mem::replace(current, newest);
+            previous.revision == 0 || previous.routes != current.routes || previous.dns != current.dns
         }
         _ => false,
     }
@@ -56,6 +65,8 @@ pub struct Names {
     pub interface_address: Option<IpAddr>,
     /// The maximum number of connections across all names.
     pub open_max: usize,
+    /// Gets the table of real names once their addresses are listened at.
+    pub table: watch::Sender<Option<Table>>,
 }
 
 struct OpenListener {
@@ -79,15 +90,19 @@ impl Names {
         let (hosts, connections) = (Arc::new(Hosts::new(self.status_port)), Arc::new(Semaphore::new(self.open_max)));
         let mut open: BTreeMap<SocketAddrV4, OpenListener> = BTreeMap::new();
         let (mut failed, mut assigned) = (BTreeSet::new(), BTreeSet::new());
+        let mut silent_addresses = SilentAddresses::default();
         loop {
+            let current = routes.borrow_and_update().clone();
             let entry = |route: &Route| (SocketAddrV4::new(route.address, route.port), route.target.clone());
-            let desired: BTreeMap<_, _> = routes.borrow_and_update().routes.iter().map(entry).collect();
+            let mut desired: BTreeMap<_, _> = current.routes.iter().map(entry).collect();
             hosts.set(desired.values().flat_map(|target| match target {
                 RouteTarget::Balancer { hosts, .. } => hosts.clone(),
                 RouteTarget::PublicAddress(_) => Vec::new(),
             }));
+            let (silent, table) = silent_addresses.find(&current, &hosts).await;
+            desired.retain(|address, _| !silent.contains(address));
             if let Some(own) = self.interface_address {
-                let names: BTreeSet<_> = desired.keys().map(|address| *address.ip()).collect();
+                let names: BTreeSet<_> = desired.keys().chain(&silent).map(|address| *address.ip()).collect();
                 if !(names.is_empty() && assigned.is_empty()) {
                     match addresses::assign(own, &names).await {
                         Ok(()) => assigned = names,
@@ -105,10 +120,11 @@ impl Names {
             for (_, mut listener) in open.extract_if(.., is_unused).collect::<Vec<_>>() {
                 listener.task.shutdown().await;
             }
+            silent_addresses.listen(&silent).await;
             failed.retain(|address| desired.contains_key(address));
             for (address, target) in &desired {
                 if let Some(listener) = open.get(address) {
-                    listener.target.send_replace(target.clone());
+                    listener.target.send_if_modified(|current| std::mem::replace(current, target.clone()) != *target);
                     continue;
                 }
                 let fallback = (address.port() < FIRST_UNPRIVILEGED_PORT).then(|| address.port() + FALLBACK_OFFSET);
@@ -127,6 +143,7 @@ impl Names {
                     Err(_) => {}
                 }
             }
+            self.table.send_replace((current.revision != 0).then_some(table));
             tokio::select! {
                 changed = routes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RECONCILE_INTERVAL), if !desired.is_empty() => {}
@@ -176,10 +193,9 @@ impl Forwarder {
                     let Ok(permit) = connections.clone().acquire_owned().await else { return };
                     let forwarder = self.clone();
                     tokio::spawn(async move {
-                        if let Err(error) = forwarder.forward(client, source).await {
+                        if let Err(error) = forwarder.forward(client, source, permit).await {
                             tracing::debug!(address = %forwarder.address, %error, "connection to a name failed");
                         }
-                        drop(permit);
                     });
                 }
                 Ok((_, SocketAddr::V6(_))) => {}
@@ -191,27 +207,25 @@ impl Forwarder {
         }
     }
 
-    async fn forward(&self, mut client: Stream, source: SocketAddrV4) -> io::Result<()> {
+    async fn forward(&self, client: Stream, source: SocketAddrV4, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         let header = breakwater_net::proxy::header(source.into(), self.address.into());
         while Instant::now() < deadline {
             let target = self.target.borrow().clone();
             let (id, hosts, sources) = match target {
-                RouteTarget::Balancer { id, hosts, sources } => (id, hosts, sources),
+                RouteTarget::Balancer { id, hosts, sources, .. } => (id, hosts, sources),
                 RouteTarget::PublicAddress(to) => return self.forward_to_instance(client, *source.ip(), to).await,
             };
             if !sources.iter().any(|block| block.contains(source.ip())) {
                 return Err(ErrorKind::PermissionDenied.into());
             }
             for (host, sockets) in self.hosts.order(&id, &hosts) {
-                let Ok(Ok(mut node)) = timeout(ATTEMPT_TIMEOUT, connect_to_node(host.address, &sockets, &header)).await
+                let Ok(Ok(node)) = timeout(ATTEMPT_TIMEOUT, connect_to_node(host.address, &sockets, &header)).await
                 else {
                     continue;
                 };
-                return tokio::select! {
-                    copied = copy(&mut client, &mut node) => copied,
-                    () = host.lost() => Err(ErrorKind::HostUnreachable.into()),
-                };
+                let link = NodeLink { hosts: &self.hosts, host, balancer_id: &id, sockets, target: &self.target };
+                return link.forward(client, node, permit).await;
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -234,7 +248,11 @@ mod tests {
 
     fn routes(revision: u64, port: u16) -> Routes {
         let address = Ipv4Addr::LOCALHOST;
-        Routes { revision, routes: vec![Route { address, port, target: RouteTarget::PublicAddress(address) }] }
+        Routes {
+            revision,
+            routes: vec![Route { address, port, target: RouteTarget::PublicAddress(address) }],
+            dns: None,
+        }
     }
 
     #[test]

@@ -1,10 +1,11 @@
 use super::*;
+use crate::balancers::rehearsal::Mode;
 use breakwater_balancer_contract::balancers::Rule;
 use breakwater_balancer_contract::targets::HealthCheck;
 use breakwater_balancer_contract::tls::{CipherMode, Policy};
 use breakwater_types::AccountId;
 
-const ENVIRONMENT: Environment = Environment { user: 65_534, edge: None };
+const ENVIRONMENT: Environment = Environment { user: 65_534, edge: None, has_rehearsed: false };
 
 fn plan(rules: Vec<Rule>) -> NodePlan {
     let account = AccountId::new("111122223333").unwrap();
@@ -41,7 +42,13 @@ fn plan(rules: Vec<Rule>) -> NodePlan {
         drops_invalid_headers: false,
         forwarded_for: ForwardedFor::Append,
     };
-    NodePlan { balancer, interface_id: "eni-1".to_owned(), groups, local_targets: BTreeSet::new() }
+    NodePlan {
+        balancer,
+        interface_id: "eni-1".to_owned(),
+        groups,
+        local_targets: BTreeSet::new(),
+        mode: Mode::default(),
+    }
 }
 
 fn lines_with(config: &str, start: &str) -> Vec<String> {
@@ -98,6 +105,20 @@ fn rules_keep_their_order_and_weights_divide_a_draw() {
         "use_backend group_c if { dst_port 80 }",
     ];
     assert_eq!(lines_with(&render(&plan(rules), ENVIRONMENT, &Servers::new()), "use_backend"), expected);
+}
+
+#[test]
+fn each_behaviour_changes_only_its_own_settings() {
+    let render = |has_dead_target, keep_alive_seed| {
+        let plan = NodePlan { mode: Mode { has_dead_target, keep_alive_seed }, ..plan(Vec::new()) };
+        let config = render(&plan, Environment { has_rehearsed: true, ..ENVIRONMENT }, &Servers::new());
+        // A process that is being replaced relays its last requests, whatever the new mode is.
+        assert_eq!(lines_with(&config, rehearsal::RELAY_BIND).len(), 1);
+        ["empty-response", "retries 0", "srvtcpka", "txn.pool", "frontend rules"].map(|text| config.contains(text))
+    };
+    assert_eq!(render(false, None), [true, false, true, false, false]);
+    assert_eq!(render(true, None), [false, true, false, false, true]);
+    assert_eq!(render(false, Some(7)), [false, false, true, true, true]);
 }
 
 #[test]
