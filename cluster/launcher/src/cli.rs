@@ -19,13 +19,17 @@ mod node;
 mod output;
 mod peer;
 mod rehearsal;
+mod rehearse;
+mod replace_addresses;
 mod run;
+mod scenarios;
 mod shell;
 mod status;
 mod trail_files;
 mod up;
 mod upgrade;
 mod vulnerabilities;
+mod with_names;
 
 use crate::{Region, Settings, default_root, find_programs};
 use anyhow::{Context, Result};
@@ -75,10 +79,14 @@ enum Command {
     Env(env::Env),
     /// Runs a command with the region's endpoint and an access key in its environment.
     Run(run::Run),
+    /// Runs a command that resolves the DNS names of rehearsal mode, and calls services by name.
+    WithNames(with_names::WithNames),
     /// Shows the logs of hosts.
     Logs(logs::Logs),
     /// Injects or reverts a fault.
     Chaos(Box<chaos::Chaos>),
+    /// Puts load on an application, fails what its account runs as AWS would, and reports where it breaks.
+    Rehearse(Box<rehearse::Rehearse>),
     /// Adds, drains, removes and lists DynamoDB's data nodes.
     #[command(subcommand)]
     Node(node::Node),
@@ -110,6 +118,9 @@ enum Command {
     /// Carries out the faults that the console and FIS order. `up` starts it.
     #[command(name = crate::faults::controller_process::SUBCOMMAND, hide = true)]
     FaultController,
+    /// Updates the hosts file of `with-names`, which starts it.
+    #[command(name = crate::with_names::FOLLOWER_SUBCOMMAND, hide = true)]
+    FollowNames(crate::with_names::Follower),
 }
 
 impl RegionArgs {
@@ -158,8 +169,11 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Console(command) => command.run(&args)?,
         Command::Env(command) => command.run(&args)?,
         Command::Run(command) => return Ok(command.run(&args)),
+        Command::WithNames(command) => return Ok(command.run(&args)),
+        Command::FollowNames(follower) => follower.run()?,
         Command::Logs(command) => command.run(&args)?,
         Command::Chaos(command) => command.run(&args)?,
+        Command::Rehearse(command) => return Ok(command.run(&args)),
         Command::Node(command) => command.run(&args)?,
         Command::Account(command) => command.run(&args)?,
         Command::Peer(command) => command.run(&args)?,

@@ -127,7 +127,7 @@ fn conflicting_variables(inherited: impl Iterator<Item = String>) -> Vec<String>
 }
 
 /// Exempts the region's address from the user's proxy, which can't reach it. Clients differ in the spelling that they read.
-fn proxy_exception(address: &str, variable: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, String)> {
+pub fn proxy_exception(address: &str, variable: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, String)> {
     let value_of = |name: &str| variable(name).filter(|value| !value.is_empty());
     if PROXY_VARIABLES.into_iter().all(|name| value_of(name).is_none()) {
         return Vec::new();

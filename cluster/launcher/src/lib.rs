@@ -36,6 +36,7 @@ mod profile;
 mod programs;
 mod public_keys;
 mod region;
+mod rehearse;
 mod root_reset;
 mod sandbox;
 mod shell;
@@ -47,6 +48,7 @@ mod trail_files;
 mod upgrade;
 mod validation;
 mod waiting;
+mod with_names;
 
 pub use hosts::{Host, Settings};
 pub use region::Region;

@@ -14,6 +14,7 @@ mod instance_roles;
 mod instances;
 mod join;
 mod members;
+mod names;
 mod node;
 mod objects;
 mod readiness;

@@ -8,13 +8,14 @@ mod handover;
 mod liveness;
 mod names;
 mod probe;
+mod silence;
 mod status_page;
 
 use backend::Backends;
 use breakwater_node::{Common, Named, Pages, Source, run, settings};
 use databases::Databases;
 use forward::{Forwarder, Metrics};
-use names::Names;
+use names::{DnsServer, Names};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
@@ -99,6 +100,7 @@ pub fn main() -> ExitCode {
             breakwater_net::set_source(common.address);
         }
         let open_files = breakwater_node::raise_open_files_limit();
+        silence::set_capacity(open_files / 16);
         let metrics = Metrics::default();
         pages.register(|registry| metrics.register(registry));
         let mut backends = Vec::new();
@@ -117,16 +119,32 @@ pub fn main() -> ExitCode {
             let forwarder = Forwarder { backends: behind, metrics, open_max, first_byte, address, stopping };
             forwarding.spawn(Arc::new(forwarder).run(listener));
         }
+        let (table, published_table) = tokio::sync::watch::channel(None);
+        let front = Some(ports.front.ip()).filter(|address| !address.is_unspecified()).unwrap_or(common.address);
+        tokio::spawn(
+            DnsServer { region: common.region.clone(), front, table: published_table.clone() }.run(ports.front),
+        );
+        pages.set_status_part("names", move || json!({"names": &*published_table.borrow()}));
         if let Some(address) = ports.databases {
             // A quarter of the open files is reserved for the AWS endpoints.
             let open_max = ports.database_connections_max.min(open_files / 4 * 3 / FILES_PER_CONNECTION);
             let stopping = stopping.clone();
             let (names, routes) = tokio::sync::watch::channel(Default::default());
-            tokio::spawn(Databases { address, controls: ports.controls, open_max, names, stopping }.run());
+            tokio::spawn(
+                Databases {
+                    address,
+                    controls: ports.controls,
+                    status_port: common.metrics_port,
+                    open_max,
+                    names,
+                    stopping,
+                }
+                .run(),
+            );
             // Names may use half of that quarter.
             let open_max = NAME_CONNECTIONS_MAX.min(open_files / 8 / FILES_PER_CONNECTION);
             let interface_address = ports.assigns_names.then_some(common.address);
-            tokio::spawn(Names { status_port: common.metrics_port, interface_address, open_max }.run(routes));
+            tokio::spawn(Names { status_port: common.metrics_port, interface_address, open_max, table }.run(routes));
         }
         pages.set_status({
             let backends = backends.clone();

@@ -7,12 +7,13 @@ import functools
 import os
 import re
 import urllib.parse
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from breakwater import stacks
 from breakwater.client import AccessKey
 from breakwater.faults import Faults
+from breakwater.names import wrap
 from breakwater.rehearsal import Rehearsal
 
 if TYPE_CHECKING:
@@ -147,6 +148,10 @@ class Account:
         """Makes the account fail as AWS does, with the default behaviours or the named ones, until the `with` block ends."""
         __tracebackhide__ = True
         return Rehearsal(self.region.client, self.id, behaviours, scale, seed)
+
+    def with_names(self, command: Sequence[str | os.PathLike[str]]) -> list[str]:
+        """The arguments that run a command which resolves the DNS names of rehearsal mode, and calls services by name."""
+        return wrap(self, command)
 
     def reset(self) -> None:
         """Deletes all the account's resources."""

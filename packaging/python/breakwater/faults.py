@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from breakwater import claims
 from breakwater.client import BreakwaterError, Fault
+from breakwater.names import replace_addresses
 from breakwater.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -20,8 +21,9 @@ if TYPE_CHECKING:
 # The region ends a fault after this time, in case the test run was killed.
 SAFETY_NET_S = 900
 HOST_LOCK_TIMEOUT_S = 3600
-ACCOUNT_ACTIONS = ("errors", "delay", "stale", "throttle", "split", "move")
-SELF_ENDING_ACTIONS = ("kill-node", "restart", "split", "move")
+ACCOUNT_ACTIONS = ("errors", "delay", "stale", "throttle", "split", "move", "replace-addresses")
+SCENARIOS = ("zone-power-interruption", "slow-zone", "api-outage", "name-without-addresses")
+SELF_ENDING_ACTIONS = ("kill-node", "restart", "split", "move", "replace-addresses")
 # No call can end these if they hit every control node.
 DISABLING_ACTIONS = ("kill", "pause", "cut", "stop", "wipe")
 
@@ -59,9 +61,9 @@ class ActiveFault:
     def __init__(self, account: Account, action: str, target: str, seconds: float | None, members: dict[str, Any]) -> None:
         __tracebackhide__ = True
         self._account = account
-        self._hits_hosts = action not in ACCOUNT_ACTIONS and not target.startswith("instance:")
+        self._hits_hosts = action not in (*ACCOUNT_ACTIONS, *SCENARIOS) and not target.startswith("instance:")
         self._ends_by_itself = action in SELF_ENDING_ACTIONS
-        has_safety_net = seconds is None and not self._ends_by_itself and action != "random"
+        has_safety_net = seconds is None and not self._ends_by_itself and action not in ("random", *SCENARIOS)
         self._client = account.region.client.with_timeout(account.region.client.timeout + (seconds or 0))
         members = {"Account": account.id, **members}
         with contextlib.ExitStack() as cleanup:
@@ -97,7 +99,11 @@ class ActiveFault:
     def wait(self) -> None:
         """Waits until the fault has ended by itself, and the region has recovered."""
         __tracebackhide__ = True
-        self.fault = self._client.wait_for_fault(self.fault)
+        client = self._client
+        if self.fault.action in SCENARIOS and self.fault.end_time:
+            # The region has chosen the duration.
+            client = client.with_timeout(client.timeout + self.fault.end_time - self.fault.start_time)
+        self.fault = client.wait_for_fault(self.fault)
         self.end()
 
     def end(self) -> None:
@@ -117,6 +123,8 @@ class ActiveFault:
             # Another fault may still keep a standby down.
             if self._account.region.host_lock.holders == 1:
                 _wait_for_standbys(self._account)
+        elif self.fault.action == "zone-power-interruption":
+            _wait_for_power(self._account)
         if has_expired:
             raise BreakwaterError(f"{self!r} ended after {SAFETY_NET_S} s, before the test ended it. Pass `seconds`.")
 
@@ -250,6 +258,39 @@ class Faults:
         """Moves a replica of `TABLE`, or `TABLE/PARTITION`. Its end waits until that is complete."""
         return self.inject("move", table, Index=index)
 
+    def zone_power_interruption(
+        self, zone: str, *, seconds: float | None = None, recovery_seconds: float | None = None
+    ) -> ActiveFault:
+        """Cuts the power of the account's instances, databases and caches in a zone. See docs/guides/scenarios.md."""
+        return self.inject("zone-power-interruption", zone, seconds=seconds, RecoverySeconds=recovery_seconds)
+
+    def slow_zone(
+        self, zone: str, milliseconds: int | None = None, *, loss_percent: float | None = None, seconds: float | None = None
+    ) -> ActiveFault:
+        """Delays and drops the packets of the account's resources in a zone. The defaults are 200 ms and 15 %."""
+        return self.inject("slow-zone", zone, seconds=seconds, Milliseconds=milliseconds, Percent=loss_percent)
+
+    def api_outage(
+        self,
+        services: Names = "default",
+        *,
+        percent: float | None = None,
+        hang_milliseconds: int | None = None,
+        seconds: float | None = None,
+    ) -> ActiveFault:
+        """Makes the account's API calls fail or hang, and Auto Scaling's too. `default` spares DynamoDB and S3."""
+        target = ",".join(_list(services))
+        return self.inject("api-outage", target, seconds=seconds, Percent=percent, Milliseconds=hang_milliseconds)
+
+    def name_without_addresses(self, services: Names, *, seconds: float | None = None) -> ActiveFault:
+        """Takes the addresses from the names of services, so that new connections fail."""
+        return self.inject("name-without-addresses", ",".join(_list(services)), seconds=seconds)
+
+    def replace_addresses(self, load_balancer: str, *, wait: bool = True) -> None:
+        """Gives a load balancer new addresses, and waits until the previous ones are silent. It needs `alb-addresses`."""
+        __tracebackhide__ = True
+        replace_addresses(self._account(), load_balancer, wait)
+
     def failover(self, database: str) -> None:
         """Reboots a Multi-AZ RDS instance with a forced failover, and waits until the two zones have swapped roles."""
         __tracebackhide__ = True
@@ -271,6 +312,27 @@ def _filters(operations: Names | None, resources: Names | None, principals: Name
     return {member: _list(names) for member, names in filters.items() if names is not None}
 
 
+def _has_fault(account: Account, *actions: str) -> bool:
+    return any(fault.action in actions for fault in account.region.client.list_faults(account.id))
+
+
+def _wait_for_power(account: Account) -> None:
+    """Waits until the instances that lost their power run again, and the databases have their standbys."""
+    __tracebackhide__ = True
+    if _has_fault(account, "zone-power-interruption", "api-outage", "errors"):
+        return
+    ec2 = account.retrying_client("ec2")
+    selected = "Reservations[].Instances[] | [?State.Name == 'pending' || StateReason.Code == 'Server.PowerInterruption']"
+    wait_for(
+        lambda: list(ec2.get_paginator("describe_instances").paginate().search(f"{selected}.InstanceId")),
+        lambda ids: not ids,
+        what="these instances to run again",
+    )
+    # Another fault may still keep a standby down.
+    if not account.region.host_lock.holders:
+        _wait_for_standbys(account)
+
+
 def _wait_for_standbys(account: Account) -> None:
     """The next fault would otherwise find a database that can't fail over yet."""
     __tracebackhide__ = True
@@ -280,11 +342,14 @@ def _wait_for_standbys(account: Account) -> None:
     rds = account.client("rds", config=Config(read_timeout=10, retries={"total_max_attempts": 1}))
 
     def pending() -> list[str]:
+        # Neither would end while this waits.
+        if _has_fault(account, "zone-power-interruption", "api-outage"):
+            return []
         try:
             databases = list(rds.get_paginator("describe_db_instances").paginate().search("DBInstances[?MultiAZ]"))
         except ClientError:
             # The test itself may be failing these calls.
-            if any(fault.action == "errors" for fault in account.region.client.list_faults(account.id)):
+            if _has_fault(account, "errors"):
                 return []
             raise
         return [

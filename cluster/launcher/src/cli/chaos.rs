@@ -4,6 +4,8 @@ use super::RegionArgs;
 use super::api_faults::ApiOptions;
 use super::output::say;
 use super::rehearsal::RehearsalMode;
+use super::replace_addresses::ReplaceAddresses;
+use super::scenarios::Scenarios;
 use crate::chaos::{self, Action};
 use crate::faults::ledger::{Ledger, ResourceFault};
 use crate::faults::{self, CHAOS, resources};
@@ -45,6 +47,10 @@ pub struct Chaos {
 enum Command {
     /// Makes the region, or one account, fail as AWS does. Otherwise its failures are gentler.
     Rehearsal(RehearsalMode),
+    /// Puts one account through an incident like those of AWS.
+    Scenario(Scenarios),
+    /// Gives a load balancer new addresses, as AWS does when it scales one. Needs the behaviour alb-addresses.
+    ReplaceAddresses(ReplaceAddresses),
 }
 
 #[derive(Args)]
@@ -55,7 +61,8 @@ struct Fault {
     /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
     /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale and
     /// throttle take a table, split and move take TABLE or TABLE/PARTITION, and random takes no target.
-    /// errors and delay take services (dynamodb,s3) or all. clear takes the id of one such fault, or nothing.
+    /// errors and delay take services (dynamodb,s3) or all. clear takes the id of one such fault or of a scenario,
+    /// or nothing.
     /// For start, resume and heal, a role selects the hosts that had it when the fault was injected.
     target: Option<String>,
     /// For stale, slow and delay: milliseconds. 0 undoes stale and slow.
@@ -222,6 +229,8 @@ impl Chaos {
         let region = args.existing()?;
         match &self.command {
             Some(Command::Rehearsal(mode)) => mode.run(&region),
+            Some(Command::Scenario(scenarios)) => scenarios.run(&region),
+            Some(Command::ReplaceAddresses(replacement)) => replacement.run(&region),
             None => self.fault.run(region),
         }
     }
@@ -315,7 +324,10 @@ fn fill_disk(region: &Region, target: Option<&str>, account: Option<&AccountId>,
 
 fn clear(region: &Region, id: Option<&str>) -> Result<()> {
     if let Some(id) = id.filter(|id| *id != "all") {
-        faults::api::remove(region, Some(id))?.iter().for_each(|fault| say(&format!("ended {fault}")));
+        match faults::scenarios::end(region, Some(id))?.pop() {
+            Some(impairment) => say(&format!("ended {impairment}")),
+            None => faults::api::remove(region, Some(id))?.iter().for_each(|fault| say(&format!("ended {fault}"))),
+        }
         return Ok(());
     }
     faults::clear(region, CHAOS, &mut |line| say(line))?;

@@ -16,7 +16,7 @@ const OWN_FAILURE_CODE: u8 = 125;
 const NOT_EXECUTABLE_CODE: u8 = 126;
 const NOT_FOUND_CODE: u8 = 127;
 
-const EXIT_STATUS: &str = "\
+pub const EXIT_STATUS: &str = "\
 Exit status:
   That of the command, or 125 if the region or the account is
   unavailable, 126 if the command can't be run, 127 if it isn't found.";
@@ -34,19 +34,23 @@ pub struct Run {
     command: Vec<OsString>,
 }
 
+/// Replaces this process with the command, so that signals, the terminal and the exit code are the command's own.
+pub fn exec(command: Result<Command>) -> ExitCode {
+    let mut command = match command {
+        Ok(command) => command,
+        Err(error) => {
+            eprintln!("breakwater: {error:#}");
+            return ExitCode::from(OWN_FAILURE_CODE);
+        }
+    };
+    let error = command.exec();
+    eprintln!("breakwater: failed to run {}: {error}", command.get_program().display());
+    ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND_CODE } else { NOT_EXECUTABLE_CODE })
+}
+
 impl Run {
-    /// Replaces this process with the command, so that signals, the terminal and the exit code are the command's own.
     pub fn run(&self, args: &RegionArgs) -> ExitCode {
-        let mut command = match self.command(args) {
-            Ok(command) => command,
-            Err(error) => {
-                eprintln!("breakwater: {error:#}");
-                return ExitCode::from(OWN_FAILURE_CODE);
-            }
-        };
-        let error = command.exec();
-        eprintln!("breakwater: failed to run {}: {error}", command.get_program().display());
-        ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND_CODE } else { NOT_EXECUTABLE_CODE })
+        exec(self.command(args))
     }
 
     fn command(&self, args: &RegionArgs) -> Result<Command> {

@@ -59,6 +59,10 @@ impl Context {
         self.view.mirror.clone()
     }
 
+    pub fn rehearsals(&self) -> &breakwater_rehearsal::Rehearsals {
+        &self.platform.rehearsals
+    }
+
     pub(crate) fn new(platform: Arc<Platform>, settings: Settings, parts: Parts) -> Context {
         let view = View { mirror: platform.mirror(PREFIX) };
         Context {

@@ -64,7 +64,7 @@ pub fn describe_group(ctx: &Context, scope: &Scope, config: &CacheConfig, shards
 impl ShardView<'_> {
     fn endpoint(&self, port_offset: u16) -> Value {
         let at = self.ctx.published.advertised(self.servers, port_offset);
-        json!({"Address": at.ip().to_string(), "Port": at.port()})
+        json!({"Address": self.ctx.reported_host(self.scope, self.servers, port_offset), "Port": at.port()})
     }
 
     fn has_token(&self) -> bool {
@@ -98,10 +98,19 @@ impl ShardView<'_> {
         self.endpoint(if is_only_node { 0 } else { member.n.into() })
     }
 
+    fn primary(&self) -> u8 {
+        self.ctx.hosts.previous_primary(self.servers).unwrap_or(self.servers.group.primary)
+    }
+
+    fn is_in_outage(&self) -> bool {
+        self.ctx.hosts.previous_primary(self.servers).is_some()
+    }
+
     /// Returns the members, starting with the primary.
     fn members(&self) -> Vec<&Member> {
         let mut members: Vec<&Member> = self.servers.members.iter().collect();
-        members.sort_by_key(|member| (member.n != self.servers.group.primary, member.n));
+        let primary = self.primary();
+        members.sort_by_key(|member| (member.n != primary, member.n));
         members
     }
 
@@ -135,7 +144,7 @@ impl ShardView<'_> {
     pub fn is_settling(&self, status: &Value) -> bool {
         let mut members = self.servers.members.iter();
         let is_faulty = members.any(|member| self.ctx.hosts.has_lasting_fault(self.servers, member));
-        status == "creating" || status != "available" && !is_faulty
+        status == "creating" || status != "available" && !is_faulty && !self.is_in_outage()
     }
 
     pub fn status(&self) -> &'static str {
@@ -159,6 +168,7 @@ impl ShardView<'_> {
             (false, true) if self.config.grown_unix_ms == self.config.created_unix_ms => "creating",
             (false, true) => "modifying",
             (false, false) if self.servers.requested_primary.is_some() || is_promoting => "modifying",
+            (false, false) if self.is_in_outage() => "modifying",
             // AWS reports the same while it replaces a node.
             (false, false) if members.iter().any(|status| *status != "available") => "modifying",
             (false, false) => "available",
@@ -178,7 +188,7 @@ impl ShardView<'_> {
             if slots.is_none() {
                 description["ReadEndpoint"] = self.endpoint(member.n.into());
                 description["CurrentRole"] =
-                    if member.n == servers.group.primary { "primary" } else { "replica" }.into();
+                    if member.n == self.primary() { "primary" } else { "replica" }.into();
             }
             // The API has no status for a member, so the role reports that it is down.
             if self.member_status(member) == UNAVAILABLE {

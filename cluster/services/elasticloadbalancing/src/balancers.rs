@@ -52,7 +52,7 @@ fn describe(store: &Store<'_>, balancer: &Balancer) -> Value {
     json!({
         "LoadBalancerArn": records::arn(store, BALANCER, &balancer.id),
         "LoadBalancerName": balancer.name,
-        "DNSName": balancer.address,
+        "DNSName": crate::moving_names::reported_name(store, balancer),
         "CanonicalHostedZoneId": HOSTED_ZONE_ID,
         "CreatedTime": seconds(balancer.created_unix_ms),
         "Scheme": scheme(balancer.is_internal),

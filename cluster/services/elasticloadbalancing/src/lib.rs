@@ -20,6 +20,7 @@ mod health;
 mod health_checks;
 mod limits;
 mod listeners;
+mod moving_names;
 mod networking;
 mod nodes;
 mod publishing;
@@ -37,6 +38,7 @@ mod tests;
 pub use certificate_requests::CertificateRequests;
 pub use context::Context;
 pub use health::TargetHealth;
+pub use moving_names::name_records;
 pub use resource_types::DESCRIPTION;
 
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};

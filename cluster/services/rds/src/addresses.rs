@@ -18,7 +18,7 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    fn own_address(&self, number: u16) -> Option<Ipv4Addr> {
+    pub(crate) fn own_address(&self, number: u16) -> Option<Ipv4Addr> {
         Some(Ipv4Addr::from_bits(self.own?.to_bits().wrapping_add(number.into())))
     }
 
@@ -43,6 +43,10 @@ impl Addresses {
 
     /// Whether a host and a port name this database. Clients may reach the shared address under any name.
     pub fn is_endpoint(&self, database: &DatabaseRecord, host: &str, port: u16) -> bool {
+        if breakwater_names_contract::is_reserved(host) {
+            let is_named = crate::moving_names::name(database).is_some_and(|name| name == host);
+            return is_named && port == self.advertised(database).port();
+        }
         match host.parse::<Ipv4Addr>().ok().filter(|host| self.own_addresses().any(|own| own == *host)) {
             Some(own) => self.chosen(database) == Some((own, port).into()),
             None => port == self.shared(database).port(),

@@ -25,6 +25,15 @@ pub enum Subject {
         account: AccountId,
         id: String,
     },
+    LoadBalancer {
+        account: AccountId,
+        name: String,
+    },
+    /// What the account has in a zone.
+    Zone {
+        account: AccountId,
+        name: String,
+    },
 }
 
 impl Default for Subject {
@@ -39,6 +48,7 @@ impl Subject {
         match self {
             Subject::Hosts(_) => None,
             Subject::Services { account, .. } => account.as_ref(),
+            Subject::Zone { account, .. } | Subject::LoadBalancer { account, .. } => Some(account),
             Subject::Table { account, .. } | Subject::Instance { account, .. } => Some(account),
         }
     }
@@ -49,6 +59,8 @@ impl Subject {
         let (prefix, mut names) = match self {
             Subject::Hosts(names) => ("host".to_owned(), names.iter().map(String::as_str).collect()),
             Subject::Services { names, .. } => (format!("account/{account}/service"), names.clone()),
+            Subject::LoadBalancer { name, .. } => (format!("account/{account}/load-balancer"), vec![name.as_str()]),
+            Subject::Zone { name, .. } => (format!("account/{account}/zone"), vec![name.as_str()]),
             Subject::Table { name, .. } => (format!("account/{account}/table"), vec![name.as_str()]),
             Subject::Instance { id, .. } => (format!("account/{account}/instance"), vec![id.as_str()]),
         };

@@ -2,6 +2,7 @@
 
 use crate::access::Subject;
 use crate::accounts::CLOSE;
+use crate::addresses::ReplaceAddresses;
 use crate::fault::{ALL, Fault};
 use crate::plan::Members;
 use crate::{Context, conflict, decode, not_found};
@@ -25,6 +26,9 @@ pub struct Request {
     /// What `prepare` found.
     #[serde(skip)]
     fault: Option<Fault>,
+    /// Set instead of `fault`.
+    #[serde(skip)]
+    replacement: Option<ReplaceAddresses>,
     /// The reason why the target has no hosts. The caller gets it only once the call is authorized.
     #[serde(skip)]
     unresolved: Option<AwsError>,
@@ -48,7 +52,15 @@ impl Operation for InjectFault {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
-        let mut fault = request.members.clone().plan(&call.scope.account, &call.principal.arn)?;
+        request.replacement = request.members.plan_addresses(&call.scope.account, &call.principal.arn)?;
+        if let Some(replacement) = &request.replacement {
+            return ctx.check_owner(call, Some(&replacement.account));
+        }
+        let members = request.members.clone();
+        let mut fault = match members.is_scenario() {
+            true => members.plan_scenario(ctx, &call.scope.account, &call.principal.arn)?,
+            false => members.plan(&call.scope.account, &call.principal.arn)?,
+        };
         let subject = fault.subject(ctx);
         ctx.check_owner(call, subject.owner())?;
         if let (Fault::Ordered(planned), Subject::Hosts(_)) = (&mut fault, subject) {
@@ -72,12 +84,16 @@ impl Operation for InjectFault {
     }
 
     fn resources(ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
-        request.fault.as_ref().map(|fault| fault.subject(ctx)).unwrap_or_default().arns(call)
+        let of_fault = request.fault.as_ref().map(|fault| fault.subject(ctx));
+        of_fault.or(request.replacement.as_ref().map(ReplaceAddresses::subject)).unwrap_or_default().arns(call)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         if let Some(e) = request.unresolved {
             return Err(e);
+        }
+        if let Some(replacement) = &request.replacement {
+            return replacement.apply(ctx, call).await;
         }
         let planned = request.fault.ok_or_else(|| AwsError::internal("the request wasn't prepared"))?;
         let fault = match planned.clone() {
@@ -90,6 +106,12 @@ impl Operation for InjectFault {
                     ctx.await_front_doors(call, vec![fault.id.clone()], Vec::new()).await;
                 }
                 Fault::Api(fault)
+            }
+            Fault::Impairment(record) => {
+                if let Some(account) = &record.account {
+                    ctx.require_account(call, account).await?;
+                }
+                Fault::Impairment(ctx.add_impairment(record, call.deadline).await?)
             }
             Fault::Ordered(fault) => Fault::Ordered(inject(ctx, call, fault).await?),
         };

@@ -12,6 +12,7 @@
 
 mod access;
 pub mod accounts;
+mod addresses;
 pub mod api_faults;
 mod controller;
 mod fault;
@@ -20,6 +21,7 @@ mod hosts;
 mod inject;
 mod plan;
 pub mod rehearsal;
+mod scenarios;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -106,6 +108,7 @@ const SERVICE: Service<Context> = Service {
 pub fn start(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
     let ctx = Arc::new(Context { platform: platform.clone(), parts });
     platform.mount(&SERVICE, &ctx);
+    platform.tasks.spawn(scenarios::ExpireImpairments(platform.clone()));
     platform.tasks.spawn(rehearsal::ExpireDelays(platform.delays.clone()));
     ctx
 }

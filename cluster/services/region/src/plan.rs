@@ -1,6 +1,9 @@
 //! Turns a request of InjectFault into the fault that it describes. It does no I/O.
 
+mod scenarios;
+
 use crate::access::ANY;
+use crate::addresses::{self, ReplaceAddresses};
 use crate::fault::{ALL, Fault};
 use crate::invalid;
 use breakwater_aws::AwsError;
@@ -40,7 +43,7 @@ const PLAIN_KINDS: [FaultKind; 11] = [
     FaultKind::Wipe,
     FaultKind::Replace,
 ];
-const OTHER_ACTIONS: &str = "slow, errors, delay, stale, throttle, split, move, random";
+const OTHER_ACTIONS: &str = "slow, errors, delay, stale, throttle, split, move, random, replace-addresses";
 
 /// Each member is taken out when it is used, so those that are left don't apply to the action.
 #[derive(Clone, Default, Deserialize)]
@@ -51,6 +54,7 @@ pub struct Members {
     account: Option<String>,
     client_token: Option<String>,
     duration_seconds: Option<f64>,
+    recovery_seconds: Option<f64>,
     milliseconds: Option<u64>,
     error: Option<ErrorKind>,
     operations: Option<Vec<String>>,
@@ -109,9 +113,24 @@ impl Members {
         }
     }
 
+    /// None if the request has another action.
+    pub fn plan_addresses(&self, caller: &AccountId, caller_arn: &str) -> Result<Option<ReplaceAddresses>, AwsError> {
+        if self.action != addresses::ACTION {
+            return Ok(None);
+        }
+        check_text("Target", &self.target, TARGET_BYTES_MAX)?;
+        self.client_token.iter().try_for_each(|token| check_text("ClientToken", token, TOKEN_BYTES_MAX))?;
+        if let Some(member) = self.unused() {
+            return Err(invalid(format!("{member} doesn't apply to the action {}.", self.action)));
+        }
+        let id = fault_id(caller_arn, self.client_token.as_deref());
+        Ok(Some(ReplaceAddresses { id, account: self.account(caller)?, name: self.target.clone() }))
+    }
+
     fn unused(&self) -> Option<&'static str> {
         let members = [
             ("DurationSeconds", self.duration_seconds.is_some()),
+            ("RecoverySeconds", self.recovery_seconds.is_some()),
             ("Milliseconds", self.milliseconds.is_some()),
             ("Error", self.error.is_some()),
             ("Operations", self.operations.is_some()),
@@ -144,15 +163,20 @@ impl Members {
         within("Milliseconds", self.milliseconds.take().ok_or_else(missing)?, 1..=ms_max)
     }
 
+    fn take_percent(&mut self) -> Result<f64, AwsError> {
+        let percent = self.percent.take().unwrap_or(100.0);
+        if percent <= 0.0 || percent > 100.0 {
+            return Err(invalid("Percent must be above 0 and at most 100."));
+        }
+        Ok(percent)
+    }
+
     fn api_fault(&mut self, id: String, caller: &AccountId, source: &str) -> Result<ApiFault, AwsError> {
         let effect = match self.action.as_str() {
             "delay" => Effect::Delay { ms: self.take_milliseconds(DELAY_MS_MAX)? },
             _ => Effect::Error(self.error.take().unwrap_or(ErrorKind::Internal)),
         };
-        let percent = self.percent.take().unwrap_or(100.0);
-        if percent <= 0.0 || percent > 100.0 {
-            return Err(invalid("Percent must be above 0 and at most 100."));
-        }
+        let percent = self.take_percent()?;
         let services = self.target.split(',').filter(|_| self.target != ALL).map(|name| name.trim().to_owned());
         Ok(ApiFault {
             id,
@@ -184,8 +208,9 @@ impl Members {
             "start" | "resume" | "heal" => return Err(invalid("EndFault and RestoreHosts undo faults.")),
             action => PLAIN_KINDS.into_iter().find(|kind| kind.word() == action).ok_or_else(|| {
                 invalid(format!(
-                    "Action must be one of {}, {OTHER_ACTIONS}.",
-                    PLAIN_KINDS.map(FaultKind::word).join(", ")
+                    "Action must be one of {}, {OTHER_ACTIONS}, {}.",
+                    PLAIN_KINDS.map(FaultKind::word).join(", "),
+                    breakwater_faults_contract::scenarios::ALL.join(", ")
                 ))
             })?,
         })

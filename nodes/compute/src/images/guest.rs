@@ -6,6 +6,8 @@ use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::networks::{API_ADDRESS, NetworkInterface, RESOLVER_ADDRESS, private_dns_name};
+use breakwater_names_contract::services;
+use breakwater_rehearsal::Behaviours;
 use breakwater_types::formats::INTEGRITY;
 
 const PROGRAM_DIRECTORY: &str = "/usr/lib/breakwater";
@@ -107,7 +109,7 @@ pub fn guest_files(host: &Host, instance: &Instance) -> Result<Vec<GuestFile>> {
         std::fs::read(host.settings.common.identity_dir.join("ca.pem")).context("failed to read the region's CA")?;
     // The certificates of older control nodes lack the address.
     let scheme = if host.formats.active() >= INTEGRITY { "https" } else { "http" };
-    let variables = [
+    let mut variables = vec![
         format!("AWS_ENDPOINT_URL={scheme}://{API_ADDRESS}"),
         format!("AWS_REGION={region}"),
         format!("AWS_DEFAULT_REGION={region}"),
@@ -116,6 +118,11 @@ pub fn guest_files(host: &Host, instance: &Instance) -> Result<Vec<GuestFile>> {
         format!("REQUESTS_CA_BUNDLE={CA_BUNDLE}"),
         format!("NODE_EXTRA_CA_CERTS={REGION_CA}"),
     ];
+    let rehearsal = host.rehearsals.of(&instance.account);
+    if rehearsal.is_some_and(|it| Behaviours::NAMES.iter().any(|behaviour| it.behaviours.contains(behaviour))) {
+        let named = services::of_account(&instance.account, &host.settings.common.region).into_iter();
+        variables.extend(named.filter_map(|it| Some(format!("{}={scheme}://{}", it.variable?, it.name))));
+    }
     let machine_id = hex::encode(&digest(&SHA256, instance.id.as_bytes()).as_ref()[..16]);
     let public_key = instance.key.as_ref().map(|key| format!("{}\n", key.openssh.trim())).unwrap_or_default();
     let own = [

@@ -27,6 +27,7 @@ pub enum Name {
     PublicAddress(Ipv4Addr),
 }
 
+#[derive(Clone)]
 pub struct BalancerName {
     /// Its own VPC reaches it as it does a database. The id is the load balancer's.
     endpoint: Endpoint,
@@ -60,6 +61,23 @@ impl Name {
                 vpc_id: balancer.vpc_id,
             },
         })))
+    }
+
+    /// The load balancer as it is reached at the address of the node that runs on one of `hosts`.
+    pub fn at_node(&self, address: Ipv4Addr, hosts: &[&NodeRecord]) -> Option<Name> {
+        let Name::Balancer(balancer) = self else { return None };
+        let mut node = balancer.clone();
+        node.hosts.retain(|name| hosts.iter().any(|host| host.name == *name));
+        node.endpoint.addresses.iter_mut().for_each(|listener| listener.set_ip(address.into()));
+        Some(Name::Balancer(node))
+    }
+
+    /// Those of a load balancer's listeners.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        match self {
+            Name::Balancer(balancer) => &balancer.endpoint.addresses,
+            Name::PublicAddress(_) => &[],
+        }
     }
 
     pub fn endpoint_in(&self, vpc: &VpcKey) -> Option<&Endpoint> {

@@ -39,6 +39,7 @@ impl Network {
         let mut names: Vec<String> = settings.front_names.iter().cloned().chain(caches).chain(databases).collect();
         // Instances reach the front door at this address.
         names.push(breakwater_compute_contract::networks::API_ADDRESS.to_string());
+        names.extend(breakwater_names_contract::certificate_names(&common.region));
         let ca = Arc::new(load_ca(&joining)?.with_front_names(&names)?);
         let certificate = joining.control_credentials(&ca)?;
         tokio::spawn(joining.clone().keep_renewed(certificate.clone(), Some(ca.clone())));

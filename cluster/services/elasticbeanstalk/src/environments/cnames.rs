@@ -10,6 +10,7 @@ use breakwater_aws::{Access, AwsError, Call};
 use breakwater_balancer_contract::names::{self, DnsName, NameTarget};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, Op};
+use breakwater_rehearsal::Behaviour;
 use breakwater_resources::{Change, Client, ResourceKind, ResourceOperation, ServiceContext, operation, put};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,6 +18,15 @@ use std::sync::Arc;
 
 /// Each creation of an environment writes this key, so that two can't take the same prefix.
 pub const LAST_CREATION_KEY: &[u8] = b"elasticbeanstalk/last-creation";
+
+impl Environment {
+    pub fn reported_cname(&self, ctx: &Context) -> String {
+        match ctx.platform.rehearsals.active(&self.scope.account, Behaviour::AlbAddresses) {
+            Some(_) => names::environment_name(&self.scope, self.cname.address),
+            None => self.cname.address.to_string(),
+        }
+    }
+}
 
 pub fn check_label(member: &str, label: &str) -> Result<(), AwsError> {
     if label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') && !label.starts_with('-') && !label.ends_with('-')

@@ -44,7 +44,7 @@ impl Step<'_> {
 
     /// `eb` stops at the first message that it knows, so all of them are stored with the final status.
     fn success_messages(&self) -> Vec<String> {
-        let (name, address) = (&self.environment.name, self.environment.cname.address);
+        let (name, address) = (&self.environment.name, self.environment.reported_cname(self.ctx));
         let completed = "Environment update completed successfully.".to_owned();
         match self.operation.kind {
             OperationKind::Create | OperationKind::Rebuild => {

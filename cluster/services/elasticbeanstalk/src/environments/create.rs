@@ -123,7 +123,7 @@ impl Request {
         compares.extend(version_unchanged.into_iter().chain([Compare::Absent(names::key(environment.cname.address))]));
         ops.extend([application.put()?, cnames::put_name(&environment)?, Op::put(LAST_CREATION_KEY, Vec::new())]);
         ops.push(put(key, &environment)?);
-        Ok(Change { compares, ops, response: environment.describe() })
+        Ok(Change { compares, ops, response: environment.describe(ctx) })
     }
 }
 

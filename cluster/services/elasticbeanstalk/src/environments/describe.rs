@@ -22,7 +22,7 @@ fn tier() -> Value {
 }
 
 impl Environment {
-    pub fn describe(&self) -> Value {
+    pub fn describe(&self, ctx: &Context) -> Value {
         let (release, stack) = (&self.release, &self.stack);
         let endpoint = stack.balancer_dns_name.clone().or_else(|| Some(stack.elastic_address()?.to_string()));
         json!({
@@ -36,7 +36,7 @@ impl Environment {
             "TemplateName": release.template_name,
             "Description": self.description,
             "EndpointURL": endpoint,
-            "CNAME": self.cname.address,
+            "CNAME": self.reported_cname(ctx),
             "DateCreated": seconds(self.created_unix_ms),
             "DateUpdated": seconds(self.updated_unix_ms),
             "Status": self.status(),
@@ -104,7 +104,7 @@ impl ResourceOperation for DescribeEnvironments {
         let sort_key = |one: &Environment| format!("{}/{}/{}", u8::from(one.is_terminated), one.name, one.id);
         let selected = all.into_iter().filter(|one| request.matches(one)).map(|one| (sort_key(&one), one)).collect();
         let page = API.page(selected, request.next_token.as_deref(), request.max_records)?;
-        Ok(API.page_response("Environments", page, |environment| environment.describe()))
+        Ok(API.page_response("Environments", page, |environment| environment.describe(ctx)))
     }
 }
 

@@ -43,7 +43,7 @@ impl ResourceOperation for TerminateEnvironment {
                 let suspended = environment.operation.take().map(|previous| previous.suspended).unwrap_or_default();
                 Some(environment.begin(ctx, call, Operation { suspended, ..operation.clone() })?)
             };
-            Ok((Vec::from_iter(event), environment.describe()))
+            Ok((Vec::from_iter(event), environment.describe(ctx)))
         };
         request.selection.update(ctx, call, &change).await
     }

@@ -98,6 +98,8 @@ fn describe(
     database: Option<&DatabaseRecord>,
     related: &RelatedRecords,
 ) -> Value {
+    let published = database.map(|database| ctx.hosts.published(database));
+    let database = published.as_deref();
     let mut description = describe_settings(scope, instance, database);
     let replicas = related.instances.iter().filter(|other| other.is_replica_of(&instance.name) && !other.is_deleted);
     let external = database.iter().flat_map(|database| &database.external_replicas).map(|replica| replica.arn.as_str());
@@ -136,8 +138,8 @@ fn describe(
         description[member] = zones::aws_name(&scope.region, &zone).into();
     }
     if status(instance, Some(database)) != "creating" {
-        let endpoint = ctx.addresses.advertised(database);
-        let (address, port) = (endpoint.ip(), endpoint.port());
+        let address = ctx.reported_host(database);
+        let port = ctx.addresses.advertised(database).port();
         description["Endpoint"] = json!({"Address": address, "Port": port, "HostedZoneId": HOSTED_ZONE});
     }
     description

@@ -1,0 +1,112 @@
+//! The DNS names of rehearsal mode, as instances resolve them and reach their addresses.
+
+use super::names::Name;
+use super::plan::{VpcKey, VpcPlan};
+use crate::host::Host;
+use breakwater_balancer_contract::node_addresses::{self, AddressState};
+use breakwater_balancer_contract::routes::read_names;
+use breakwater_compute_contract::View;
+use breakwater_compute_contract::networks::{API_ADDRESS, Endpoint};
+use breakwater_meta::records::NodeRecord;
+use breakwater_names_contract::message::{Answer, MESSAGE_BYTES_MAX, Query};
+use breakwater_names_contract::{Naming, Record, services};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+
+/// Shorter than the 5 s after which glibc repeats a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the response to a query for a reserved name.
+pub async fn resolve(host: &Host, query: &Query) -> Vec<u8> {
+    let region = &host.settings.common.region;
+    if services::is_service(&query.name, region) {
+        let impaired = services::without_addresses(&host.rehearsals, region, host.clock.unix_ms()).remove(&query.name);
+        let record = impaired.unwrap_or_else(|| Record::constant(API_ADDRESS));
+        return query.response(&Answer::Addresses(record.addresses), record.ttl_s);
+    }
+    match tokio::time::timeout(QUERY_TIMEOUT, query_edge(host.settings.network.api, query)).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(_)) | Err(_) => query.response(&Answer::ServerFailure, 0),
+    }
+}
+
+/// Only the edge knows which nodes of load balancers are dead.
+async fn query_edge(edge: SocketAddr, query: &Query) -> io::Result<Vec<u8>> {
+    if !breakwater_net::cuts().allows(edge.ip()) {
+        return Err(io::ErrorKind::HostUnreachable.into());
+    }
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+    socket.connect(edge).await?;
+    socket.send(&query.bytes).await?;
+    let mut response = vec![0; MESSAGE_BYTES_MAX];
+    let length = socket.recv(&mut response).await?;
+    response.truncate(length);
+    Ok(response)
+}
+
+/// Adds the addresses of members and nodes to the names and the VPCs of a plan. `hosts` are the compute-nodes. Returns
+/// when the next address is retired.
+pub fn extend_plan(
+    naming: &Naming<'_>,
+    view: &View,
+    hosts: &[NodeRecord],
+    names: &mut BTreeMap<Ipv4Addr, Name>,
+    vpcs: &mut BTreeMap<VpcKey, VpcPlan>,
+    now_unix_ms: i64,
+) -> Option<i64> {
+    let mut nodes = Vec::new();
+    let mut retired = Vec::new();
+    let mut ends = Vec::new();
+    for name in read_names(view) {
+        let Some(constant) = names.get(&name.address) else { continue };
+        for node in node_addresses::read(naming, view, &name, now_unix_ms) {
+            let is_in_zone = |host: &&NodeRecord| host.zone.as_ref().is_some_and(|zone| node.zones.contains(zone));
+            let own = hosts.iter().filter(|host| node.state == AddressState::Unlisted || is_in_zone(host));
+            let Some(moved) = constant.at_node(node.address, &own.collect::<Vec<_>>()) else { continue };
+            if let AddressState::Draining(end) = node.state {
+                ends.push(end);
+            }
+            match node.state {
+                AddressState::Retired => retired.extend_from_slice(moved.addresses()),
+                _ => nodes.push((node.address, moved)),
+            }
+        }
+    }
+    for (key, vpc) in vpcs {
+        extend_vpc(naming, key, vpc, &nodes, retired.clone());
+    }
+    names.extend(nodes);
+    ends.into_iter().min()
+}
+
+fn extend_vpc(
+    naming: &Naming<'_>,
+    key: &VpcKey,
+    vpc: &mut VpcPlan,
+    nodes: &[(Ipv4Addr, Name)],
+    mut retired: Vec<SocketAddr>,
+) {
+    let endpoints = &mut vpc.network.endpoints;
+    for alias in naming.account(&key.account).iter().flat_map(|named| &named.aliases) {
+        match endpoints.iter_mut().find(|endpoint| endpoint.addresses.contains(&alias.constant)) {
+            Some(_) if alias.is_retired => retired.push(alias.address),
+            Some(endpoint) => endpoint.addresses.push(alias.address),
+            None => {}
+        }
+    }
+    endpoints.extend(nodes.iter().filter_map(|(_, node)| node.endpoint_in(key)).cloned());
+    if !retired.is_empty() {
+        // No instance may reach an endpoint without security groups, so the router drops new connections to it.
+        endpoints.push(Endpoint {
+            id: "retired".to_owned(),
+            account: key.account.clone(),
+            addresses: retired,
+            vpc_id: key.vpc_id.clone(),
+            subnet_ids: Vec::new(),
+            group_ids: Vec::new(),
+        });
+    }
+}
