@@ -112,6 +112,8 @@ impl Principal {
 /// How a request reached us.
 #[derive(Clone, Debug, Default)]
 pub struct Provenance {
+    /// False for the calls of services and of the console.
+    pub is_from_client: bool,
     /// The `Referer` header.
     pub referer: Option<http::HeaderValue>,
     /// The service that calls with its own caller's permissions, as `cloudformation.amazonaws.com`. No client can set it.

@@ -72,7 +72,10 @@ struct Who {
     tags: BTreeMap<String, String>,
 }
 
-type TagsOf = Box<dyn Fn(&str) -> Option<BTreeMap<String, String>> + Send + Sync>;
+/// Records that take the place of a mirror's, by key. None hides a record.
+pub type Overlay = BTreeMap<Vec<u8>, Option<Arc<Entry>>>;
+
+type TagsOf = Arc<dyn Fn(&str) -> Option<BTreeMap<String, String>> + Send + Sync>;
 
 fn asks_for_tags(policy: &Policy) -> bool {
     let is_tag = |key: &str| key.to_ascii_lowercase().contains(":resourcetag/");
@@ -81,6 +84,7 @@ fn asks_for_tags(policy: &Policy) -> bool {
 
 pub struct Guard {
     mirror: Arc<Mirror>,
+    overlay: Overlay,
     region: String,
     /// What is older decides nothing.
     stale_ms_max: Option<u64>,
@@ -125,7 +129,7 @@ fn read<T: serde::de::DeserializeOwned>(value: &[u8]) -> Option<T> {
 }
 
 struct Reader<'a> {
-    mirror: &'a Mirror,
+    guard: &'a Guard,
     compiled: &'a Kept<Compiled>,
     account: &'a AccountId,
     made_of: Vec<(Vec<u8>, u64)>,
@@ -134,7 +138,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// What a key has, noted as looked at.
     fn entry(&mut self, key: &[u8]) -> Option<Arc<Entry>> {
-        let entry = self.mirror.get(key);
+        let entry = self.guard.entry(key);
         self.made_of.push((key.to_vec(), entry.as_ref().map_or(0, |e| e.mod_revision)));
         entry
     }
@@ -200,6 +204,7 @@ impl Guard {
     pub fn bounded(mirror: Arc<Mirror>, region: impl Into<String>, stale_ms_max: Option<u64>) -> Arc<Guard> {
         Arc::new(Guard {
             mirror,
+            overlay: Overlay::new(),
             region: region.into(),
             stale_ms_max,
             tags_of: OnceLock::new(),
@@ -207,6 +212,25 @@ impl Guard {
             allowed: Counter::default(),
             denied: Counter::default(),
         })
+    }
+
+    /// Returns a guard that decides as if the mirror had these records. It has its own cache and counters.
+    pub fn with_overlay(&self, overlay: Overlay) -> Guard {
+        Guard {
+            mirror: self.mirror.clone(),
+            overlay,
+            region: self.region.clone(),
+            stale_ms_max: self.stale_ms_max,
+            tags_of: self.tags_of.clone(),
+            compiled: Kept::new(),
+            allowed: Counter::default(),
+            denied: Counter::default(),
+        }
+    }
+
+    /// The record that this guard decides by.
+    pub fn entry(&self, key: &[u8]) -> Option<Arc<Entry>> {
+        self.overlay.get(key).map_or_else(|| self.mirror.get(key), Clone::clone)
     }
 
     fn is_fresh_enough(&self) -> Result<(), AwsError> {
@@ -222,7 +246,7 @@ impl Guard {
         if compiled.seen.load(Ordering::Relaxed) == now {
             return true;
         }
-        let revision = |key: &[u8]| self.mirror.get(key).map_or(0, |e| e.mod_revision);
+        let revision = |key: &[u8]| self.entry(key).map_or(0, |e| e.mod_revision);
         let current = compiled.made_of.iter().all(|(key, was)| revision(key) == *was);
         if current {
             compiled.seen.store(now, Ordering::Relaxed);
@@ -249,7 +273,7 @@ impl Guard {
         let session = principal.session.as_deref();
         // Read before the records: what changes meanwhile is looked at again.
         let seen = self.mirror.revision();
-        let mut reader = Reader { mirror: &self.mirror, compiled: &self.compiled, account, made_of: Vec::new() };
+        let mut reader = Reader { guard: self, compiled: &self.compiled, account, made_of: Vec::new() };
         let kind = match &principal.identity {
             Identity::Root => CallerKind::Root,
             Identity::User(_) => CallerKind::User,
@@ -499,12 +523,12 @@ impl Guard {
     /// Where tags of other services' resources are found, by ARN.
     pub fn know_tags(&self, of: impl Fn(&str) -> Option<BTreeMap<String, String>> + Send + Sync + 'static) {
         // The first one stays: a node says it once.
-        let _ = self.tags_of.set(Box::new(of));
+        let _ = self.tags_of.set(Arc::new(of));
     }
 
     /// The tags of the resource itself, as this node has heard of them.
     fn resource_tags(&self, resource: &str, keys: &mut ConditionKeys) {
-        let of_iam = records::tags_of(resource, |key| self.mirror.get(key).map(|entry| entry.value.to_vec()));
+        let of_iam = records::tags_of(resource, |key| self.entry(key).map(|entry| entry.value.to_vec()));
         if let Some(tags) = of_iam {
             for (tag, value) in tags {
                 keys.set(format!("aws:ResourceTag/{tag}"), value.as_str());

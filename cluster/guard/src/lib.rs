@@ -16,6 +16,6 @@ pub mod providers;
 pub mod records;
 mod usage;
 
-pub use guard::{Guard, GuardMetrics};
+pub use guard::{Guard, GuardMetrics, Overlay};
 pub use managed::{AwsManaged, aws_managed, aws_managed_all};
 pub use usage::{Usages, Use};

@@ -48,6 +48,7 @@ fn origin(request: &ServiceRequest) -> Origin {
         host: None,
         user_agent: Some(HeaderValue::from_static(request.caller)),
         provenance: Provenance {
+            is_from_client: false,
             referer: None,
             called_via: request.is_forwarded.then_some(request.caller),
             receipt: request.receipt.clone(),
