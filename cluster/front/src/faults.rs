@@ -1,5 +1,6 @@
 //! Applies injected errors and delays to the calls of clients.
 
+use crate::outage::Outage;
 use breakwater_aws::admission::Admission;
 use breakwater_aws::arn::Arn;
 use breakwater_aws::authorize::{About, Authorizer, InjectedFault};
@@ -16,6 +17,7 @@ pub struct DrawnFaults {
     service: &'static str,
     /// Those that hit the call whatever its resources are.
     immediate: Vec<Effect>,
+    outage: Option<Outage>,
     by_resource: Vec<ApiFault>,
     /// The indexes of those in `by_resource` that match.
     matched: Mutex<Vec<usize>>,
@@ -24,13 +26,13 @@ pub struct DrawnFaults {
 impl DrawnFaults {
     /// `service` is the name that requests are signed for.
     pub fn draw(
-        faults: &ApiFaults,
+        current: &Arc<ApiFaults>,
         authorizer: &Arc<dyn Authorizer>,
         call: &Call,
         service: &'static str,
         operation: &str,
     ) -> Option<Box<DrawnFaults>> {
-        let faults = faults.all()?;
+        let faults = current.all()?;
         let Principal { account, arn, session, .. } = &*call.principal;
         let role = session.as_ref().and_then(|session| session.role.as_ref()).map_or(arn, |(_, arn)| arn);
         // CloudWatch's requests are signed for another name than the prefix of its actions.
@@ -47,6 +49,10 @@ impl DrawnFaults {
                 authorizer: authorizer.clone(),
                 service,
                 immediate: immediate.iter().map(|fault| fault.effect).collect(),
+                outage: immediate.iter().find_map(|fault| match fault.effect {
+                    Effect::Outage { hang_ms } => Some(Outage::draw(current, fault, hang_ms, call)),
+                    Effect::Error(_) | Effect::Delay { .. } => None,
+                }),
                 by_resource: by_resource.into_iter().cloned().collect(),
                 matched: Mutex::default(),
             })
@@ -55,10 +61,14 @@ impl DrawnFaults {
 
     /// How much longer the call may take.
     pub fn delay_max(&self) -> Duration {
-        delay(&self.immediate) + delay(&self.by_resource.iter().map(|fault| fault.effect).collect::<Vec<_>>())
+        let hang = self.outage.as_ref().map_or(Duration::ZERO, |outage| outage.hang);
+        hang + delay(&self.immediate) + delay(&self.by_resource.iter().map(|fault| fault.effect).collect::<Vec<_>>())
     }
 
     pub async fn apply_immediate(&self) -> Result<(), AwsError> {
+        if let Some(outage) = &self.outage {
+            return Err(outage.fail().await);
+        }
         apply(self.service, &self.immediate).await
     }
 }
@@ -78,7 +88,7 @@ async fn apply(service: &str, effects: &[Effect]) -> Result<(), AwsError> {
 }
 
 /// The codes are those of AWS's models. The XML protocols translate the general codes themselves.
-fn error(service: &str, kind: ErrorKind) -> AwsError {
+pub fn error(service: &str, kind: ErrorKind) -> AwsError {
     let internal = |code| AwsError::new(code, 500, "An internal error occurred.");
     match (kind, service) {
         (ErrorKind::Internal, "kms") => internal("KMSInternalException"),
@@ -90,6 +100,9 @@ fn error(service: &str, kind: ErrorKind) -> AwsError {
         (ErrorKind::Internal, _) => AwsError::internal(""),
         (ErrorKind::Unavailable, _) => AwsError::unavailable(""),
         (ErrorKind::Throttling, "dynamodb") => AwsError::throttling(),
+        (ErrorKind::Throttling, "ec2") => {
+            AwsError { message: "Request limit exceeded.".into(), ..AwsError::throttling() }
+        }
         (ErrorKind::Throttling, "s3") => AwsError::new("SlowDown", 503, "Please reduce your request rate."),
         (ErrorKind::Throttling, "inspector2") => AwsError::new("ThrottlingException", 429, "Rate exceeded"),
         (ErrorKind::Throttling, "tagging") => AwsError::client("ThrottledException", "Rate exceeded"),

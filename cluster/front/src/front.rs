@@ -5,6 +5,7 @@
 mod builder;
 mod copies;
 mod modelled;
+mod rehearsal;
 mod transfers;
 mod web;
 
@@ -22,6 +23,8 @@ use crate::metrics::Metrics;
 use crate::mount::{Described, Mount};
 use crate::mounts::{Mounts, Target};
 use crate::objects;
+use crate::rate_limits::RateLimits;
+use crate::pages::PageCut;
 use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
 use crate::upload::Upload;
 use breakwater_aws::arn::Arn;
@@ -37,6 +40,7 @@ use breakwater_aws::usage::{Usage, Used};
 use breakwater_build::boxed;
 use breakwater_faults_contract::api::ApiFaults;
 use breakwater_protocols::Side;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_runtime::request;
 use breakwater_runtime::stuck::{self, Work};
 use breakwater_signatures::{self as signatures, GLOBAL_REGION, SignedRequest, Verifier};
@@ -158,6 +162,9 @@ pub struct Front {
     ready: Ready,
     usage: Arc<dyn Usage>,
     faults: Arc<ApiFaults>,
+    rehearsals: Arc<Rehearsals>,
+    rate_limits: RateLimits,
+    key_check: Option<rehearsal::KeyCheck>,
     /// Only where nothing is checked.
     anybody: Option<Arc<Principal>>,
     draining: AtomicBool,
@@ -504,6 +511,7 @@ impl Front {
             host: parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).map(str::to_owned),
             user_agent: parts.headers.get(header::USER_AGENT).cloned(),
             provenance: breakwater_aws::Provenance {
+                is_from_client: true,
                 referer: parts.headers.get(header::REFERER).cloned(),
                 ..Default::default()
             },
@@ -606,7 +614,7 @@ impl Front {
         mount: Arc<Mount>,
         index: usize,
         mut call: Call,
-        body: Bytes,
+        mut body: Bytes,
         begun: Instant,
         slot: Slot,
     ) -> Result<Vec<u8>, AwsError> {
@@ -616,6 +624,8 @@ impl Front {
         if let Some(faults) = &faults {
             call.deadline += faults.delay_max();
         }
+        let admitted = self.admit_in_rehearsal(&call, service, operation, &body);
+        let cut = slot.is_from_client.then(|| PageCut::draw(&self.rehearsals, &mount, index, &call, &mut body)).flatten();
         let mut unanswered = Unanswered { recorder: &self.recorder, call: &call, armed: true };
         let invoked = match &faults {
             None => mount.invoke(index, &call, body, &*self.authorizer),
@@ -626,7 +636,10 @@ impl Front {
         };
         let invoked = async {
             breakwater_types::faults::point("front.operation").map_err(AwsError::internal)?;
-            invoked.await
+            admitted?;
+            let response = invoked.await?;
+            let Some(cut) = cut else { return Ok(response) };
+            Box::pin(cut.apply(response, |body| mount.invoke(index, &call, body, &*self.authorizer))).await
         };
         let invoked = stuck::named(Work::Operation { service, operation }, invoked).instrument(call.span.clone());
         let (caught, deadline) = request::scope(call.deadline, async {

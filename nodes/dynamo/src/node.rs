@@ -13,6 +13,7 @@ use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, wo
 use breakwater_faults_contract::api;
 use breakwater_front::{FrontBuilder, Server};
 use breakwater_guard::{Guard, GuardMetrics, Usages};
+use breakwater_iam_contract::DelayedAuthorizer;
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
 use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
@@ -21,6 +22,7 @@ use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, removed};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
+use breakwater_rehearsal::Rehearsals;
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
 use breakwater_topology::api_faults;
@@ -147,6 +149,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         clock: clock.clone(),
         formats: formats.clone(),
         kept: None,
+        rehearsals: Arc::default(),
     };
     let kms: Vec<NodeName> = common.kms.iter().map(|node| node.name.clone()).collect();
     let store_keys = store_keys(&common.identity_dir, &kms, &transport, &|why| pages.not_ready(why)).await?;
@@ -196,7 +199,9 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
 
     // What a node that has run before kept of the control store is enough to begin with.
     pages.not_ready("waits for the control store");
-    let front_settings = FrontSettings { kept: Some(member.store.clone()), ..front_settings };
+    let rehearsals = Rehearsals::follow(meta.clone());
+    let front_settings =
+        FrontSettings { kept: Some(member.store.clone()), rehearsals: rehearsals.clone(), ..front_settings };
     let front = Front::start(front_settings, transport.clone(), meta.clone()).await;
     let identities = Mirror::start_kept(
         meta.clone(),
@@ -211,7 +216,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         move |arn| tables.tags_of(arn)
     });
     let usages = Usages::new(guard.clone());
-    let fence = AccountFence::new(guard.clone(), identities.clone());
+    let delayed = DelayedAuthorizer::new(guard.clone(), rehearsals.clone());
+    let fence = AccountFence::new(delayed.clone(), identities.clone());
     let region = common.region.clone();
     let sync = SyncHandler { fence: fence.clone(), credentials: keys.clone(), region, clock: clock.clone() };
     transport.register(Kind::Keys, &[NodeKind::Control], Arc::new(sync));
@@ -227,6 +233,10 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     register(record, context.nodes.clone(), meta.clone()).await?;
     let meta_of_trails = meta.clone();
     let faults = api_faults::follow(Mirror::start(meta.clone(), api::PREFIX.into()));
+    pages.action(breakwater_rehearsal::LIST_PATH, {
+        let rehearsals = rehearsals.clone();
+        move |_| std::future::ready(Ok(json!(rehearsals.switches())))
+    });
     pages.action(api::LIST_PATH, {
         let (faults, clock) = (faults.clone(), clock.clone());
         move |_| std::future::ready(Ok(json!(faults.active(clock.unix_ms()))))
@@ -291,6 +301,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
                 .ready(move || ready.is_ready())
                 .usage(usages)
                 .faults(faults)
+                .rehearsals(rehearsals)
+                .key_check(move |call, service| delayed.check_access_key(call, service))
                 .mount(breakwater_dynamodb_management::service(), front.context())
                 .mount(breakwater_dynamodb::streams_service(), front.context())
                 .others(relay, BY_CONTROL_NODES)

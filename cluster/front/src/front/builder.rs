@@ -7,16 +7,19 @@ use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::mount::Mount;
 use crate::mounts::Mounts;
+use crate::rate_limits::RateLimits;
 use crate::relay::Relay;
 use crate::unchecked::{UNCHECKED, Unguarded, anybody};
 use breakwater_aws::admission::Admission;
 use breakwater_aws::audit::Recorder;
 use breakwater_aws::authorize::{Authorizer, WithAdmission};
-use breakwater_aws::call::Principal;
+use breakwater_aws::call::{Call, Principal};
+use breakwater_aws::error::AwsError;
 use breakwater_aws::mount::{self, BoundService};
 use breakwater_aws::operation::Service;
 use breakwater_aws::usage::{Unnoted, Usage};
 use breakwater_faults_contract::api::ApiFaults;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_signatures::{Credentials, Verifier};
 use breakwater_types::{Scope, SharedClock};
 use bytes::Bytes;
@@ -58,6 +61,9 @@ impl FrontBuilder {
             ready: Arc::new(|| true),
             usage: Arc::new(Unnoted),
             faults: Arc::default(),
+            rehearsals: Arc::default(),
+            rate_limits: RateLimits::default(),
+            key_check: None,
             draining: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
             unsigned: Addresses::new(UNSIGNED_AT_ONCE, UNSIGNED_PER_S),
@@ -74,6 +80,18 @@ impl FrontBuilder {
     /// Applies these injected faults to the calls of clients.
     pub fn faults(mut self, faults: Arc<ApiFaults>) -> Self {
         self.0.faults = faults;
+        self
+    }
+
+    /// Applies the behaviours of rehearsal mode to the calls of clients.
+    pub fn rehearsals(mut self, rehearsals: Arc<Rehearsals>) -> Self {
+        self.0.rehearsals = rehearsals;
+        self
+    }
+
+    /// Rejects the access keys that haven't propagated in rehearsal mode. `check` takes a client's call and its service.
+    pub fn key_check(mut self, check: impl Fn(&Call, &str) -> Result<(), AwsError> + Send + Sync + 'static) -> Self {
+        self.0.key_check = Some(Box::new(check));
         self
     }
 

@@ -58,6 +58,14 @@ fn constraint_error(service: &str, violations: Violations) -> AwsError {
     }
 }
 
+/// S3 has its own status and message for expired credentials.
+fn object_error(error: AwsError) -> AwsError {
+    match &*error.code {
+        "ExpiredTokenException" => AwsError::client("ExpiredToken", "The provided token has expired."),
+        _ => error,
+    }
+}
+
 /// A request whose signature was verified.
 struct VerifiedRequest<'a> {
     principal: Arc<Principal>,
@@ -175,6 +183,7 @@ impl Front {
             host: came.parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).map(str::to_owned),
             user_agent: came.parts.headers.get(header::USER_AGENT).cloned(),
             provenance: breakwater_aws::Provenance {
+                is_from_client: true,
                 referer: came.parts.headers.get(header::REFERER).cloned(),
                 ..Default::default()
             },
@@ -222,7 +231,8 @@ impl Front {
         }
         let request =
             SignedRequest { method: method.as_str(), path: uri.path(), query: uri.query(), headers, body: b"" };
-        let SignedObject { principal, payload, presigned_unix_s } = self.verifier.verify_object(&request, path)?;
+        let SignedObject { principal, payload, presigned_unix_s } =
+            self.verifier.verify_object(&request, path).map_err(object_error)?;
         Ok((Authenticated { principal, authentication: authentication(came, presigned_unix_s) }, payload))
     }
 

@@ -22,6 +22,7 @@ pub mod passwords;
 mod pem;
 mod policies;
 mod prelude;
+mod propagation;
 mod proposals;
 mod resource_types;
 pub mod roles;

@@ -6,11 +6,14 @@ use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
 use breakwater_guard::records::{self, Kind};
 use breakwater_meta::{MetaClient, Mirror};
+use breakwater_rehearsal::{Behaviour, DelayLog, Rehearsals};
 use breakwater_resources::Store;
 pub use breakwater_resources::{Change, Versioned, put};
 use breakwater_signatures::SecretKeys;
 use breakwater_types::formats::Formats;
 use breakwater_types::{AccountId, SharedClock};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
@@ -28,7 +31,11 @@ pub struct Context {
     pub formats: Arc<Formats>,
     /// Keys of identity providers.
     pub issuers: Arc<Issuers>,
+    pub rehearsals: Arc<Rehearsals>,
+    pub delays: Arc<DelayLog>,
 }
+
+type Plan<'p> = BoxFuture<'p, Result<Change<Value>, AwsError>>;
 
 /// How long a change waits to be seen by this node's own guard.
 const SEEN: Duration = Duration::from_millis(500);
@@ -94,11 +101,45 @@ impl Context {
     }
 
     /// Does what `plan` says, planning anew where somebody else was faster. Ends when this node's own guard has seen it.
-    pub async fn change<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
+    pub async fn change<'p, F>(&self, call: &Call, mut plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        let (answer, revision) = self.commit(call, plan).await?;
+        self.change_planned(call, false, &mut || Box::pin(plan())).await
+    }
+
+    /// The same for a change of a name, which rehearsal mode doesn't delay: access keys and members follow it at once.
+    pub async fn rename<'p, F>(&self, call: &Call, mut plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
+    where
+        F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
+    {
+        self.change_planned(call, true, &mut || Box::pin(plan())).await
+    }
+
+    #[boxed]
+    async fn change_planned<'p>(
+        &self,
+        call: &Call,
+        is_immediate: bool,
+        plan: &mut (dyn FnMut() -> Plan<'p> + Send),
+    ) -> Result<Value, AwsError> {
+        let rehearsal = &self.rehearsals.active(&call.principal.account, Behaviour::IamPropagation);
+        let last_delay = &Mutex::new(None);
+        let plan_with_delay = || {
+            let planned = plan();
+            async move {
+                let mut change = planned.await?;
+                if let Some(rehearsal) = rehearsal {
+                    let delay = self.delay_change(call, rehearsal, is_immediate, &mut change).await?;
+                    *last_delay.lock() = delay;
+                }
+                Ok(change)
+            }
+        };
+        let (answer, revision) = self.commit(call, plan_with_delay).await?;
+        if let Some(delay) = last_delay.lock().take() {
+            self.log_delay(delay);
+        }
         self.seen(call, revision).await;
         Ok(answer)
     }

@@ -12,9 +12,11 @@ use breakwater_guard::{Guard, Usages};
 use breakwater_iam::last_use as usage;
 use breakwater_iam::passwords::root;
 use breakwater_iam::{self as iam, credentials};
+use breakwater_iam_contract::DelayedAuthorizer;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Mirror, Op, Txn, formats};
 use breakwater_node::{Common, Pages};
+use breakwater_rehearsal::{DelayLog, Rehearsals};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, SharedClock};
@@ -26,6 +28,7 @@ pub struct Identities {
     /// It has the mirror of IAM's records and the secrets of access keys.
     pub iam: Arc<iam::Context>,
     pub guard: Arc<Guard>,
+    pub delayed: Arc<DelayedAuthorizer>,
     /// The guard, behind the check for accounts that are being reset or deleted.
     pub fence: Arc<AccountFence>,
     pub usages: Arc<Usages>,
@@ -63,6 +66,7 @@ impl Identities {
         let sealing_keys = Mirror::start(meta.clone(), session_keys::PREFIX.to_vec());
         let rotation = session_keys::Keeper::rotation(meta.clone());
         let identities = Mirror::start(meta.clone(), breakwater_guard::records::PREFIX.to_vec());
+        let rehearsals = Rehearsals::follow(meta.clone());
         pages.not_ready("waits for a quorum of control nodes");
         let root = credentials::load_first(&common.identity_dir, meta, clock, deadline()).await?;
         register(common, meta, stores.member.raft_id).await?;
@@ -101,7 +105,8 @@ impl Identities {
         }
         let guard =
             Guard::bounded(identities.clone(), common.region.as_str(), settings.callers.identities_stale_ms_max);
-        let fence = AccountFence::new(guard.clone(), identities.clone());
+        let delayed = DelayedAuthorizer::new(guard.clone(), rehearsals.clone());
+        let fence = AccountFence::new(delayed.clone(), identities.clone());
         let region = common.region.clone();
         let sync = SyncHandler { fence: fence.clone(), credentials: keys.clone(), region, clock: clock.clone() };
         let router = KeysRouter { for_data_nodes: Arc::new(handler), for_control_nodes: Arc::new(sync) };
@@ -116,7 +121,9 @@ impl Identities {
             keys: keys.clone(),
             formats: format.clone(),
             issuers: Arc::new(iam::issuers::Issuers::default()),
+            delays: DelayLog::start(meta.clone(), rehearsals.clone()),
+            rehearsals,
         });
-        Ok(Identities { iam, guard, fence, usages })
+        Ok(Identities { iam, guard, delayed, fence, usages })
     }
 }

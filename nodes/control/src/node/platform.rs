@@ -15,6 +15,7 @@ use breakwater_aws::audit::Pending;
 use breakwater_dynamodb as dynamodb;
 use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_meta::Mirror;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_resources::{Leadership, Platform, Tasks, crash_guard};
 use breakwater_types::{Scope, SharedClock};
 use std::sync::{Arc, OnceLock};
@@ -41,7 +42,7 @@ impl Base {
         let (Network { transport, meta, .. }, formats) = (network, stores.formats.clone());
         let tasks = start_tasks(settings, network, stores, clock).await?;
         let rehearsals = identities.iam.rehearsals.clone();
-        let front = start_tables(settings, network, stores, clock).await;
+        let front = start_tables(settings, network, stores, clock, &rehearsals).await;
         let tables = front.context();
         identities.guard.know_tags({
             let tables = tables.clone();
@@ -114,6 +115,7 @@ async fn start_tables(
     network: &Network,
     stores: &Stores,
     clock: &SharedClock,
+    rehearsals: &Arc<Rehearsals>,
 ) -> dynamodb::node::Front {
     let common = &settings.common;
     let front_settings = dynamodb::node::FrontSettings {
@@ -125,6 +127,7 @@ async fn start_tables(
         clock: clock.clone(),
         formats: stores.formats.clone(),
         kept: None,
+        rehearsals: rehearsals.clone(),
     };
     let front = dynamodb::node::Front::start(front_settings, network.transport.clone(), network.meta.clone()).await;
     let group = stores.meta_group.clone();

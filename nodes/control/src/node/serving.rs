@@ -108,6 +108,7 @@ pub async fn open_front(
     base.controller.serve(pages);
     let api_faults = faults::api::serve(platform, &region_api, pages);
     faults::rehearsal::serve(platform, &region_api, pages);
+    faults::scenarios::serve(platform, &region_api, pages);
     let mut built = None;
     pages.register(|registry| {
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());

@@ -37,7 +37,7 @@ impl Operation for UpdateGroup {
         let new_name = new_name.map(|new| check::name(Some(new), "newGroupName", 128)).transpose()?;
         let new_path = request.new_path.as_deref().map(|new| check::path(Some(new))).transpose()?;
         let account = &call.principal.account;
-        ctx.change(call, || async {
+        ctx.rename(call, || async {
             let found = ctx.named::<Group>(call, Kind::Group, name).await?;
             let mut after = found.record.clone();
             after.name = new_name.unwrap_or(&after.name).to_owned();

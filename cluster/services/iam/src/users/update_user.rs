@@ -35,7 +35,7 @@ impl Operation for UpdateUser {
         let new_name = new_name.map(|new| check::name(Some(new), "newUserName", 64)).transpose()?;
         let new_path = request.new_path.as_deref().map(|new| check::path(Some(new))).transpose()?;
         let account = &call.principal.account;
-        ctx.change(call, || async {
+        ctx.rename(call, || async {
             let found = ctx.named::<User>(call, Kind::User, name).await?;
             let mut after = found.record.clone();
             after.name = new_name.unwrap_or(&after.name).to_owned();
