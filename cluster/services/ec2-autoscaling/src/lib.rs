@@ -12,6 +12,7 @@ mod context;
 mod launch_sources;
 mod lookup;
 mod operations;
+mod pending_profiles;
 mod planner;
 mod prelude;
 mod records;

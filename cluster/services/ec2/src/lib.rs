@@ -20,6 +20,7 @@ mod instances;
 mod kinds;
 mod launch_templates;
 mod networks;
+mod new_ids;
 mod operation;
 mod proposals;
 mod resource_types;

@@ -12,6 +12,7 @@ use crate::errors::{invalid_value, unauthorized};
 use crate::filters::Filter;
 use crate::instances::profiles;
 use crate::kinds::Kind;
+use crate::new_ids::{self, StaleView};
 use crate::store::Store;
 use crate::{admission, networks, tags};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -225,6 +226,7 @@ pub struct Invocation<'a> {
     common: &'a CommonMembers,
     new_tags: BTreeMap<&'static str, Tags>,
     token: Option<ClientToken>,
+    stale_view: StaleView,
     /// None unless the account enforces rules on the operation.
     pub(crate) rules: Option<Box<dyn EnforcedRules>>,
 }
@@ -278,9 +280,11 @@ impl<'a> Invocation<'a> {
         if self.is_dry_run() {
             return Err(admission::dry_run());
         }
+        let mut drawn = None;
         let committed = self.ctx.transact(&call.scope.account, call.deadline, |store| {
             store.new_tags.clone_from(&self.new_tags);
             let response = change(store)?;
+            drawn = new_ids::delay(store, call, self.name)?;
             if let Some(token) = &self.token {
                 store.compares.push(token.is_unused());
                 store.ops.push(token.remember(&response, store.now_unix_ms)?);
@@ -292,6 +296,9 @@ impl<'a> Invocation<'a> {
         match committed.await {
             Ok(response) => {
                 outbox::committed(call);
+                if let Some((request, delay)) = drawn {
+                    self.ctx.platform.delays.log(request, delay);
+                }
                 Ok(response)
             }
             // A concurrent request with the same token may have won.
@@ -382,6 +389,7 @@ struct Prepared<R> {
     digest: Vec<u8>,
     members: Value,
     permissions: Vec<Permission>,
+    stale_view: StaleView,
     /// What was found before authorization, and must not be revealed before it.
     error: Option<AwsError>,
 }
@@ -396,6 +404,7 @@ impl<'de, R: DeserializeOwned> Deserialize<'de> for Prepared<R> {
             digest: digest(&SHA256, text.as_bytes()).as_ref().to_vec(),
             members,
             permissions: Vec::new(),
+            stale_view: StaleView::default(),
             error: None,
         })
     }
@@ -451,7 +460,7 @@ async fn begin<'a>(
     }
     let token = common.client_token.as_deref().filter(|token| !token.is_empty() && !common.dry_run);
     let token = token.map(|token| ClientToken::new(call, name, token, digest)).transpose()?;
-    let op = Invocation { ctx, call, name, common, new_tags, token, rules };
+    let op = Invocation { ctx, call, name, common, new_tags, token, stale_view: StaleView::default(), rules };
     Ok(op.earlier_response().await?.map_or(Ok(op), Err))
 }
 
@@ -480,7 +489,11 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
             }
             Err(error) => prepared.error = Some(error),
         }
-        profiles::await_latest(ctx, call, &prepared.members).await?;
+        let pending_profile = profiles::await_latest(ctx, call, &prepared.members).await?;
+        prepared.stale_view = StaleView::draw(&store, call, T::NAME, T::ACCESS);
+        if prepared.error.is_none() {
+            prepared.error = pending_profile.or_else(|| prepared.stale_view.not_found_in(&prepared.members));
+        }
         let targets = T::targets(&store, &prepared.request)?;
         if prepared.common.dry_run && prepared.error.is_none() {
             prepared.error = T::check_dry_run(&store, &prepared.request).err();
@@ -506,7 +519,8 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
         match (begin((ctx, call), (T::NAME, T::CREATES), (&prepared.common, &prepared.digest)).await, prepared.error) {
             (Ok(Err(earlier_response)), _) => Ok(earlier_response),
             (_, Some(error)) | (Err(error), None) => Err(error),
-            (Ok(Ok(op)), None) => {
+            (Ok(Ok(mut op)), None) => {
+                op.stale_view = prepared.stale_view;
                 let result = T::handle(&op, &prepared.request).await;
                 if op.is_dry_run() { Err(admission::end_dry_run(result)) } else { result }
             }

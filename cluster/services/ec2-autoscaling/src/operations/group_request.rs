@@ -200,6 +200,9 @@ impl GroupRequest {
             None => None,
         };
         launch_sources::authorize(ctx, call, launched, used.map_or(&[], Vec::as_slice)).await?;
+        if let Some(source) = &source {
+            crate::pending_profiles::check_template(ctx, call, &role, source).await?;
+        }
         Ok(Resolved { source, configuration_id, placements })
     }
 

@@ -44,6 +44,11 @@ async fn validate(ctx: &Context, call: &Call, request: &CreateRequest, members: 
     let (view, account) = (&ctx.parts.ec2, &call.scope.account);
     let vpc_id = request.security_groups.iter().find_map(|id| Some(view.get::<SecurityGroup>(account, id)?.vpc_id));
     let subnet = view.of_account::<Subnet>(account).into_iter().find(|subnet| Some(&subnet.vpc_id) == vpc_id.as_ref());
+    if let Some(profile) = given(&request.iam_instance_profile)
+        && crate::pending_profiles::is_pending(ctx, call, profile).await?
+    {
+        return Err(invalid(format!("Invalid IamInstanceProfile: {profile}")));
+    }
     let launch = configuration_request(members, subnet.as_ref().map(|subnet| subnet.id.as_str()));
     match dry_run(&ctx.as_default_role(&call.scope).await?, launch).await {
         // The subnets may not exist yet.

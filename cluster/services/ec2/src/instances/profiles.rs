@@ -10,6 +10,7 @@ use crate::{ec2_operation, kinds};
 use breakwater_aws::{Arn, AwsError, Call};
 use breakwater_compute_contract::instances::{Instance, ProfileAssociation};
 use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
+use breakwater_iam_contract::changes::is_profile_pending;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -67,18 +68,29 @@ fn iam_record<T: DeserializeOwned>(store: &Store<'_>, kind: Kind, name: &str) ->
 }
 
 /// Waits until this node's mirror of IAM has the latest change of the profile that a request names. Another node may have
-/// made that change just now.
-pub async fn await_latest(ctx: &Context, call: &Call, request: &Value) -> Result<(), AwsError> {
+/// made that change just now. Returns the request's error if the profile hasn't propagated in rehearsal mode.
+pub async fn await_latest(ctx: &Context, call: &Call, request: &Value) -> Result<Option<AwsError>, AwsError> {
     let member = |name: &str| request["IamInstanceProfile"][name].as_str().filter(|text| !text.is_empty());
     let name = member("Name").or_else(|| member("Arn")?.rsplit('/').next());
-    let Some(name) = name.filter(|name| name.len() <= NAME_LENGTH_MAX) else { return Ok(()) };
+    let Some(name) = name.filter(|name| name.len() <= NAME_LENGTH_MAX) else { return Ok(None) };
     let key = records::key(&call.scope.account, Kind::InstanceProfile, name);
     if let Some(entry) = ctx.platform.meta.get(&key, call.deadline).await.map_err(store_error)?
         && !ctx.parts.iam.wait_for(entry.mod_revision, call.deadline).await
     {
         return Err(AwsError::unavailable("the mirror of IAM's records is behind"));
     }
-    Ok(())
+    if !is_profile_pending(&ctx.platform.meta, &ctx.platform.rehearsals, call, name).await? {
+        return Ok(None);
+    }
+    Ok(Some(match (member("Name"), member("Arn")) {
+        (None, Some(arn)) => invalid_profile(arn, "arn", "Invalid IAM Instance Profile ARN"),
+        _ => invalid_profile(name, "name", "Invalid IAM Instance Profile name"),
+    }))
+}
+
+fn invalid_profile(value: &str, member: &str, reason: &str) -> AwsError {
+    let value: String = value.chars().take(255).collect();
+    invalid_value(format!("Value ({value}) for parameter iamInstanceProfile.{member} is invalid. {reason}"))
 }
 
 impl ProfileSpecification {
@@ -98,10 +110,7 @@ impl ProfileSpecification {
             (Some(name), _) => (name, name, "name", "name"),
             (None, Some(arn)) => (arn, arn.rsplit('/').next().unwrap_or(arn), "arn", "ARN"),
         };
-        let invalid = |reason: String| {
-            let value: String = value.chars().take(255).collect();
-            invalid_value(format!("Value ({value}) for parameter iamInstanceProfile.{member} is invalid. {reason}"))
-        };
+        let invalid = |reason: String| invalid_profile(value, member, &reason);
         let unknown = || invalid(format!("Invalid IAM Instance Profile {noun}"));
         let account = &store.scope.account;
         let profile: InstanceProfile = iam_record(store, Kind::InstanceProfile, name)?.ok_or_else(unknown)?;

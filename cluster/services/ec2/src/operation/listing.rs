@@ -34,6 +34,10 @@ impl Invocation<'_> {
         if self.common.max_results.is_some() {
             return Err(invalid_combination("A list of ids cannot be used with the parameter maxResults"));
         }
+        // The request may have named a new resource by something else than its id.
+        if let Some(error) = self.stale_view.not_found(ids.iter().map(String::as_str)) {
+            return Err(error);
+        }
         let records = BTreeSet::from_iter(ids).into_iter().map(|id| Ok((id.clone(), store.get::<R>(id)?)));
         self.page_of(member, records.collect::<Result<_, AwsError>>()?, |record| describe(&store, &record))
     }
@@ -115,7 +119,10 @@ impl Invocation<'_> {
         let mut page = Page { items: Vec::new(), next: None };
         for named in sorted {
             let (name, mut description) = named?;
-            if Some(&name) <= last_name.as_ref() || !filters.accept(&description) {
+            if Some(&name) <= last_name.as_ref()
+                || !self.stale_view.apply(self.name, &mut description)
+                || !filters.accept(&description)
+            {
                 continue;
             }
             if page.items.len() == size {
