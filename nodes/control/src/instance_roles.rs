@@ -4,17 +4,24 @@ use crate::service_roles::RoleAssumption;
 use breakwater_aws::audit::ROLE_DELIVERY;
 use breakwater_aws::{Identity, Principal};
 use breakwater_compute_contract::Failure;
-use breakwater_compute_contract::credentials::{CredentialsRequest, Outcome, RoleCredentials, Session};
+use breakwater_compute_contract::credentials::{
+    CredentialsRequest, Outcome, REHEARSAL_VALIDITY_S_MIN, RoleCredentials, Session,
+};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
 use breakwater_meta::Mirror;
+use breakwater_rehearsal::Behaviour;
 use breakwater_resources::Platform;
 use breakwater_signatures::Credentials as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 const SESSION_S: i64 = 6 * 3_600;
+/// In rehearsal mode, compute-nodes serve credentials for this long.
+const ROTATION_INTERVAL: Duration = Duration::from_secs(50);
+const ROTATION_INTERVAL_S_MIN: i64 = 5;
 
 pub struct InstanceRoles {
     pub platform: Arc<Platform>,
@@ -69,7 +76,11 @@ impl InstanceRoles {
         deadline: Instant,
     ) -> Result<Session, Failure> {
         let recorder = &*self.platform.recorder;
-        let mut session = assumption.session(recorder, SESSION_S, deadline).await.map_err(Failure::retryable)?;
+        let rehearsal = self.platform.rehearsals.active(assumption.account, Behaviour::Credentials);
+        let duration_s = rehearsal.map_or(SESSION_S, |rehearsal| {
+            REHEARSAL_VALIDITY_S_MIN + ROTATION_INTERVAL_S_MIN.max(rehearsal.scaled(ROTATION_INTERVAL).as_secs() as i64)
+        });
+        let mut session = assumption.session(recorder, duration_s, deadline).await.map_err(Failure::retryable)?;
         session.more.keys = vec![
             (ROLE_DELIVERY.to_owned(), if has_token { "2.0" } else { "1.0" }.to_owned()),
             ("ec2:SourceInstanceARN".to_owned(), assumption.source_arn.clone()),

@@ -3,6 +3,10 @@
 use breakwater_types::AccountId;
 use serde::{Deserialize, Serialize};
 
+/// In rehearsal mode, credentials are replaced when they have less time left. No scale shortens it: botocore extends
+/// credentials that are close to their expiry, so it needs ten minutes.
+pub const REHEARSAL_VALIDITY_S_MIN: i64 = 610;
+
 /// The response is a [`RoleCredentials`], or None if the instance has no profile with a role.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CredentialsRequest {

@@ -7,10 +7,12 @@ use breakwater_aws::query::from_text;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Identity, Operation, Plane, ResourcePolicy};
 use breakwater_iam::check::{self, Tag};
 use breakwater_iam::{Context, errors, mfa};
+use breakwater_rehearsal::Behaviour;
 use breakwater_types::formats::TRAILS;
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 pub struct AssumeRole;
 
@@ -47,6 +49,16 @@ pub struct Request {
 /// Role chaining: a role that is assumed with temporary credentials, those of GetSessionToken included, is assumed for an
 /// hour at most.
 const CHAINED_MAX_S: i64 = 3_600;
+const DEFAULT_S: i64 = 3_600;
+/// In rehearsal mode the default is short enough to expire during a rehearsal, and long enough for one command.
+const REHEARSAL_DEFAULT: Duration = Duration::from_secs(600);
+const REHEARSAL_DEFAULT_S_MIN: i64 = 60;
+
+fn rehearsal_duration_s(ctx: &Context, call: &Call, target: &Target) -> Option<i64> {
+    let rehearsal = ctx.rehearsals.active(&target.account, Behaviour::Credentials)?;
+    let seconds = rehearsal.scaled(REHEARSAL_DEFAULT).as_secs() as i64;
+    call.provenance.is_from_client.then(|| seconds.clamp(REHEARSAL_DEFAULT_S_MIN, DEFAULT_S))
+}
 
 impl Request {
     /// The role, as this node has heard of it when it was first asked for: what is authorized is what is assumed.
@@ -118,7 +130,7 @@ impl Operation for AssumeRole {
             session::session_name(Some(source), "sourceIdentity")?;
         }
         session::external_id(request.external_id.as_deref())?;
-        session::duration(request.duration_seconds, 3_600, 43_200)?;
+        session::duration(request.duration_seconds, DEFAULT_S, 43_200)?;
         let transitive = request.transitive_tag_keys.as_deref().unwrap_or_default();
         session::tags(request.tags.as_deref().unwrap_or_default(), transitive)?;
         session::unbounded_policies(request.policy.as_deref(), request.policy_arns.as_deref())?;
@@ -174,7 +186,9 @@ impl Operation for AssumeRole {
         }
         let target = request.role(ctx).cloned().ok_or_else(|| AwsError::internal("allowed without a role"))?;
         let chained = call.principal.session.is_some();
-        let lasts_s = session::duration(request.duration_seconds, 3_600, 43_200)?;
+        let lasts_s = session::duration(request.duration_seconds, DEFAULT_S, 43_200)?;
+        let lasts_s =
+            rehearsal_duration_s(ctx, call, &target).filter(|_| request.duration_seconds.is_none()).unwrap_or(lasts_s);
         if chained && lasts_s > CHAINED_MAX_S {
             return Err(errors::validation(
                 "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.",

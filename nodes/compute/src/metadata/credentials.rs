@@ -2,9 +2,12 @@
 //! unreachable.
 
 use crate::host::Host;
-use breakwater_compute_contract::credentials::{CredentialsRequest, Outcome, RoleCredentials};
+use breakwater_compute_contract::credentials::{
+    CredentialsRequest, Outcome, REHEARSAL_VALIDITY_S_MIN, RoleCredentials,
+};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::{ControlRequest, Failure};
+use breakwater_rehearsal::Behaviour;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_millis(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const RENEW_BEFORE_S: i64 = 3 * 3_600;
+/// botocore may use credentials for five minutes before it requests others.
+const USABLE_S_MIN: i64 = 330;
 
 #[derive(Default)]
 struct Entry {
@@ -40,6 +45,12 @@ fn remaining_s(role: &RoleCredentials, now_unix_s: i64) -> Option<i64> {
     }
 }
 
+/// Credentials whose lifetime doesn't fit the state of rehearsal mode are renewed at once.
+fn needs_renewal(role: &RoleCredentials, now_unix_s: i64, is_rehearsal: bool) -> bool {
+    let valid = if is_rehearsal { REHEARSAL_VALIDITY_S_MIN..RENEW_BEFORE_S } else { RENEW_BEFORE_S + 1..i64::MAX };
+    !remaining_s(role, now_unix_s).is_some_and(|seconds| valid.contains(&seconds))
+}
+
 pub async fn current(
     host: &Arc<Host>,
     instance: &Instance,
@@ -61,14 +72,18 @@ pub async fn current(
     if let Some(cached) = cached.as_ref().filter(|_| entry.checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL)) {
         return Ok(cached.clone());
     }
-    let held = cached.clone().flatten().filter(|role| remaining_s(role, now_unix_s) > Some(RENEW_BEFORE_S));
+    let is_rehearsal = host.rehearsals.active(&instance.account, Behaviour::Credentials).is_some();
+    let held = cached.clone().flatten().filter(|role| !needs_renewal(role, now_unix_s, is_rehearsal));
     let request = ControlRequest::Credentials(CredentialsRequest {
         account: instance.account.clone(),
         instance_id: instance.id.clone(),
         held_role_id: held.as_ref().map(|role| role.role_id.clone()),
         has_token,
     });
-    let timeout = if cached.is_some() { CHECK_TIMEOUT } else { CALL_TIMEOUT };
+    let ends_soon =
+        |role: &RoleCredentials| remaining_s(role, now_unix_s).is_some_and(|seconds| seconds < USABLE_S_MIN);
+    let is_usable = cached.as_ref().is_some_and(|role| !(is_rehearsal && role.as_ref().is_some_and(ends_soon)));
+    let timeout = if is_usable { CHECK_TIMEOUT } else { CALL_TIMEOUT };
     let response = host.control.call::<Option<RoleCredentials>>(&request, timeout).await;
     entry.checked = Some(Instant::now());
     let role = match response {
