@@ -8,6 +8,7 @@
 //!   copy.
 //! - A replica is promoted only when it has replayed every complete record that it received ([`promotion`]).
 
+mod apply_delay;
 mod copying;
 mod creation;
 mod encryption;
@@ -322,6 +323,10 @@ impl Database {
             self.lock().await?;
             self.report(|report| *report = Report { id: report.id.clone(), ..Report::default() });
             return Ok(true);
+        }
+        if self.host.power.is_off(&self.host.region.rehearsals, &record) {
+            self.kill().await;
+            return Err(SqlError::NotReady(breakwater_sql_contract::NO_POWER.to_owned()));
         }
         self.unlock(&record).await?;
         if record.restore_failed {

@@ -33,9 +33,13 @@ const METRICS: [(&str, &str, Unit, &str); 10] = [
         "ReplicaLag",
         "Seconds that a replica is behind its source",
         Unit::SECONDS,
-        // A replica that has replayed everything has no lag, however old the last commit is.
+        // A replica that has replayed everything has no lag, however old the last commit is. One that waits on purpose
+        // lags by at most its delay.
         "CASE WHEN NOT pg_is_in_recovery() THEN 0
               WHEN pg_last_wal_receive_lsn() = pg_last_wal_replay_lsn() THEN 0
+              WHEN EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay')
+              THEN extract(epoch FROM least(clock_timestamp() - pg_last_xact_replay_timestamp(),
+                                            current_setting('recovery_min_apply_delay')::interval))
               ELSE coalesce(extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()), 0) END",
     ),
     (

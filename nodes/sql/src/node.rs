@@ -58,6 +58,7 @@ pub struct Host {
     /// Wakes the archivers when a caller is waiting for them.
     pub archive_requested: Notify,
     pub cpu: CpuLimits,
+    pub power: crate::power::Power,
     pub lags: crate::database::Lags,
 }
 
@@ -218,12 +219,15 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         lags: Default::default(),
         check_lock: tokio::sync::Mutex::default(),
         archive_requested: Notify::new(),
+        power: crate::power::Power { zone: common.zone.clone(), clock: common.clock() },
         cpu: CpuLimits::new(common.name.to_string(), common.run_dir.clone()),
     });
     pages.set_status({
         let host = host.clone();
         move || json!({"databases": &*host.reports.lock(), "postgresql": host.versions()})
     });
+    let rehearsals = host.region.rehearsals.clone();
+    pages.action(breakwater_rehearsal::LIST_PATH, move |_| std::future::ready(Ok(json!(rehearsals.switches()))));
     let callers = [NodeKind::Control, NodeKind::Sql];
     transport.register(Kind::Engines, &callers, Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));

@@ -3,6 +3,7 @@
 use crate::error::SqlError;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror, formats};
+use breakwater_rehearsal::Rehearsals;
 use breakwater_sql_contract::{
     BACKUPS, BackupRecord, BackupState, DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report, backup_key,
 };
@@ -22,6 +23,7 @@ pub struct Region {
     pub backups: Arc<Mirror>,
     pub peers: Peers,
     pub formats: Arc<Formats>,
+    pub rehearsals: Arc<Rehearsals>,
 }
 
 impl Region {
@@ -30,6 +32,7 @@ impl Region {
         formats::follow(Mirror::start(meta.clone(), formats::FORMATS.to_vec()), active.clone());
         Region {
             formats: active,
+            rehearsals: Rehearsals::follow(meta.clone()),
             me: transport.name().clone(),
             control,
             databases: Records::new(meta.clone(), PREFIX),

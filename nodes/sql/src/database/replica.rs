@@ -75,7 +75,8 @@ impl Database {
             self.stop().await;
         }
         let needed = self.minimum_limits(programs).await.highest(configured);
-        let config = self.replica_settings(record, primary.clone(), needed);
+        let mut config = self.replica_settings(record, primary.clone(), needed);
+        self.add_apply_delay(record, &mut config);
         let is_new = self.server.is_none();
         if let Err(error) = self.ensure_running(programs, config).await {
             return self.repair(record, &source, error).await;
