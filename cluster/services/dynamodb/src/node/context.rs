@@ -9,6 +9,7 @@ use breakwater_kms_contract::Keys;
 use breakwater_meta::records::{LEADERS, LeaderRecord, NODES, NodeRecord, from_stored, leader_key};
 use breakwater_meta::{MetaClient, MetaError, Mirror};
 use breakwater_metrics::Minute;
+use breakwater_rehearsal::Rehearsals;
 use breakwater_storage::Engine;
 use breakwater_transport::Transport;
 use breakwater_types::{AccountId, Formats, NodeKind, NodeName, Region, Scope, SharedClock, Zone};
@@ -33,6 +34,7 @@ pub struct FrontSettings {
     pub formats: Arc<Formats>,
     /// Where the mirrors keep themselves, on nodes that have to start without the control store.
     pub kept: Option<Arc<dyn Engine>>,
+    pub rehearsals: Arc<Rehearsals>,
 }
 
 type Decoded = (u64, Arc<TableRecord>);

@@ -203,7 +203,12 @@ impl Replica {
             return Ok(Next::More);
         }
         self.group.touch();
-        let slice = machine.changes_after(&self.group.prefix(), from, MESSAGE_MAX).map_err(|e| e.to_string())?;
+        let limits = match self.lagging_feed_position(context, index, &consumer) {
+            Some(position) if position <= from => return Ok(Next::More),
+            Some(position) => (MESSAGE_MAX.0.min((position - from) as usize), MESSAGE_MAX.1),
+            None => MESSAGE_MAX,
+        };
+        let slice = machine.changes_after(&self.group.prefix(), from, limits).map_err(|e| e.to_string())?;
         if slice.upto == from {
             return Err("the feed can't be read".to_owned());
         }

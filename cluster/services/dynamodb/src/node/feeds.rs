@@ -203,6 +203,10 @@ impl Replica {
         self.must_lead()?;
         let machine = self.partition.machine();
         let end = *machine.fed().borrow();
+        if self.read_lag.is_on() {
+            // The index lags on purpose, which a wait would hide.
+            return Ok(end);
+        }
         let deadline = deadline.min(Instant::now() + DRAIN_TIMEOUT);
         loop {
             let moved = self.feeds.moved.notified();

@@ -4,6 +4,7 @@ use super::commits::{Commits, Evaluated, Work};
 use super::context::Context;
 use super::feeds::Feeds;
 use super::load::Load;
+use super::read_lag::ReadLag;
 use super::rounds::Rounds;
 use super::split_parent::Splits;
 use super::stale_reads::StaleSnapshots;
@@ -39,6 +40,7 @@ pub struct Replica {
     reads: Semaphore,
     /// Only where reads lag on purpose.
     pub(super) past: Mutex<Option<StaleSnapshots>>,
+    pub(super) read_lag: ReadLag,
     pub(super) feeds: Feeds,
     pub(super) splits: Splits,
     pub(super) load: Load,
@@ -74,6 +76,7 @@ impl Replica {
             commits: Commits::new(rounds),
             reads: Semaphore::new(READS_MAX),
             past: Mutex::new(None),
+            read_lag: ReadLag::default(),
             feeds: Feeds::default(),
             splits: Splits::default(),
             load: Load::default(),
@@ -159,7 +162,10 @@ impl Replica {
             // What it has not learnt yet it would call absent, however long ago it was written: that isn't staleness.
             return Err(PartitionError::NotLeader { leader: None, term: 0 });
         }
-        let past = if consistent { None } else { self.past.lock().as_ref().and_then(StaleSnapshots::moment) };
+        let past = match consistent {
+            true => None,
+            false => self.past.lock().as_ref().and_then(StaleSnapshots::moment).or_else(|| self.read_lag.snapshot()),
+        };
         if let Some(past) = past {
             let (this, asked) = (self.clone(), request.clone());
             let answer = blocking(move || this.partition.read_past(&past, &asked)).await;

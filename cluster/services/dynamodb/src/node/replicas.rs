@@ -6,7 +6,7 @@ use super::context::Context;
 use super::replica::Replica;
 use super::rounds::Rounds;
 use super::table_keys::TableKeys;
-use super::{configuration, feeder, load, repair, split_parent, supervisor};
+use super::{configuration, feeder, load, read_lag, repair, split_parent, supervisor};
 use crate::partition::{Machine, Partition};
 use crate::rpc::{self, PartitionCall};
 use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
@@ -99,6 +99,8 @@ impl Replicas {
         });
         transport.register(Kind::Item, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(Calls(replicas.clone())));
         transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(WritesHandler(replicas.clone())));
+        let arguments = (Arc::downgrade(&replicas), shared.settings.rehearsals.clone());
+        supervisor::spawn("lag_reads", arguments, |(replicas, rehearsals)| read_lag::follow(replicas, rehearsals));
         tokio::spawn(repair::follow(Arc::downgrade(&replicas), shared, replicas.ended_moves.clone()));
         tokio::spawn(configuration::follow(Arc::downgrade(&replicas), tables.clone()));
         tokio::spawn(replicas.clone().follow(tables));

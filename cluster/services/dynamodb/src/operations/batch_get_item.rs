@@ -4,6 +4,7 @@ use super::conditions::{Attributes, leading_keys, returns, selects, until_known}
 use super::errors::{from_route, invalid};
 use super::expressions::{Placeholders, Texts, compile_all};
 use super::legacy;
+use super::rehearsal::withhold;
 use super::shapes::{self, ConsumedCapacity, Meter};
 use super::validate::{Constraints, RETURN_CONSUMED, TABLE_KEYS, fits_table_key, table_arn, table_name};
 use super::write::{NotDone, data_table, deadline, not_all};
@@ -243,8 +244,12 @@ impl Operation for BatchGetItem {
         for (given, of_table) in request.request_items.unwrap_or_default() {
             readings.push(Reading::of(ctx, call, given, of_table).await?);
         }
-        let found = futures::future::try_join_all(readings.iter().map(|r| r.read(ctx, call))).await?;
+        let withheld = withhold(ctx, call, Self::NAME, readings.iter_mut().map(|reading| &mut reading.keys));
+        let mut found = futures::future::try_join_all(readings.iter().map(|r| r.read(ctx, call))).await?;
         not_all(found.iter().flatten().map(|(_, got)| got.as_ref().err()))?;
+        for (found, keys) in found.iter_mut().zip(withheld) {
+            found.extend(keys.into_iter().map(|(_, key)| (key, Err(NotDone::Throttled))));
+        }
         let mut answer =
             Answer { responses: BTreeMap::new(), unprocessed_keys: BTreeMap::new(), consumed_capacity: None };
         let mut consumed = Vec::new();

@@ -2,6 +2,7 @@
 
 use super::conditions::{Attributes, leading_keys, returns, until_known};
 use super::errors::{from_partition, from_route, invalid};
+use super::rehearsal::withhold;
 use super::shapes::{self, ConsumedCapacity, Meter, collection_metrics};
 use super::validate::{
     Constraints, RETURN_CONSUMED, RETURN_METRICS, TABLE_KEYS, fits_table_key, table_arn, table_name,
@@ -318,6 +319,7 @@ impl Operation for BatchWriteItem {
             }
             writings.push(Writing { given, table, writes: keyed });
         }
+        let withheld = withhold(ctx, call, Self::NAME, writings.iter_mut().map(|writing| &mut writing.writes));
         let metrics = request.return_item_collection_metrics.as_deref();
         let done = futures::future::join_all(writings.iter().map(|w| w.write(ctx, call, metrics))).await;
         let done = done.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -327,6 +329,11 @@ impl Operation for BatchWriteItem {
             item_collection_metrics: BTreeMap::new(),
             consumed_capacity: None,
         };
+        for (writing, writes) in writings.iter().zip(withheld) {
+            for (_, write) in writes {
+                answer.unprocessed_items.entry(writing.given.clone()).or_default().push(write.again()?);
+            }
+        }
         let mut consumed = Vec::new();
         for (writing, outcomes) in writings.iter().zip(done) {
             let mut meter = Meter::default();

@@ -149,6 +149,8 @@ impl Operation for ExecuteStatement {
             Plan::Read(reading) => {
                 let from = position(&ready, request.next_token.as_deref())?;
                 let limit = request.limit.map(|limit| u32::try_from(limit).unwrap_or(u32::MAX));
+                let limit =
+                    super::rehearsal::page_limit(ctx, call, &ready.table.name, limit, request.next_token.is_none());
                 let how = (request.consistent_read.unwrap_or(false), limit);
                 read(ctx, call, &ready.table, reading, how, from).await?
             }

@@ -21,6 +21,7 @@ mod partiql_reads;
 mod put_item;
 mod query;
 pub mod read;
+mod rehearsal;
 mod scan;
 pub mod shapes;
 pub mod stream_specification;

@@ -7,7 +7,7 @@ use super::read::{PageAnswer, answer, last_evaluated, measure, query_page, selec
 use super::shapes::{self, Meter};
 use super::validate::{CONDITIONAL_OPERATORS, Constraints, RETURN_CONSUMED, index_arn};
 use super::write::data_table;
-use super::{global_reads, legacy};
+use super::{global_reads, legacy, rehearsal};
 use crate::node::Context;
 use crate::rpc::{IndexQuery, QueryRead};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
@@ -143,6 +143,7 @@ impl Operation for Query {
         let (consistent, forward) =
             (request.consistent_read.unwrap_or(false), request.scan_index_forward.unwrap_or(true));
         let limit = request.limit.map(|l| u32::try_from(l).unwrap_or(u32::MAX));
+        let limit = rehearsal::page_limit(ctx, call, &table.name, limit, start.is_none());
         let wanted = request.return_consumed_capacity.as_deref();
         if let Some(index) = global_reads::find(&table, request.index_name.as_deref()) {
             if let Some(filter) = &filter {

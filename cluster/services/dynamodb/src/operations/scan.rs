@@ -7,7 +7,7 @@ use super::read::{PageAnswer, answer, last_evaluated, measure, scan_page, select
 use super::shapes::{self, Meter};
 use super::validate::{CONDITIONAL_OPERATORS, Constraints, RETURN_CONSUMED, index_arn};
 use super::write::data_table;
-use super::{global_reads, legacy};
+use super::{global_reads, legacy, rehearsal};
 use crate::node::Context;
 use crate::partition::PAGE_BYTES_MAX;
 use crate::rpc::{IndexScan, ScanRead};
@@ -146,6 +146,7 @@ impl Operation for Scan {
         let table = data_table(ctx, call, request.table_name.as_deref()).await?;
         let consistent = request.consistent_read.unwrap_or(false);
         let limit = request.limit.map(|l| u32::try_from(l).unwrap_or(u32::MAX));
+        let limit = rehearsal::page_limit(ctx, call, &table.name, limit, start.is_none());
         let wanted = request.return_consumed_capacity.as_deref();
         let range = match (request.segment, request.total_segments) {
             (Some(segment), Some(total)) => {

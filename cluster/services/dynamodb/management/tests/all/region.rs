@@ -96,6 +96,7 @@ async fn front_of(member: &Member, clock: &SharedClock, partitions_min: u32, con
         clock: clock.clone(),
         formats: newest(),
         kept: None,
+        rehearsals: Arc::default(),
     };
     let meta = MetaClient::new(member.transport.clone(), vec![control.clone()]);
     Ok(Front::start(settings, member.transport.clone(), meta).await)
