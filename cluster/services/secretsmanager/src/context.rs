@@ -8,6 +8,7 @@ use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
 use breakwater_kms_contract::{Key, Keys};
 use breakwater_meta::{MetaClient, Op};
+use breakwater_rehearsal::DelayLog;
 use breakwater_resources::{Api, Change, Paging, ResourceKind, ServiceContext, SortedListings, Tagging, Versioned};
 use breakwater_types::{AccountId, Formats, Scope, SharedClock};
 use serde_json::Value;
@@ -37,6 +38,7 @@ pub struct Context {
     /// RDS sets this when it starts.
     pub databases: OnceLock<Arc<dyn Databases>>,
     pub listings: SortedListings,
+    pub delays: Arc<DelayLog>,
 }
 
 impl ServiceContext for Context {

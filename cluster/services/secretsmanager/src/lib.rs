@@ -17,6 +17,7 @@ mod proposals;
 mod record;
 mod resource_types;
 mod rotation;
+mod rotation_pause;
 mod secret;
 mod secrets;
 mod stages;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 const OWNER: &str = "rds";
-const INSTANCE_TAG: &str = "aws:rds:primaryDBInstanceArn";
+pub const INSTANCE_TAG: &str = "aws:rds:primaryDBInstanceArn";
 /// AWS's default for these secrets.
 const ROTATION_DAYS: u32 = 7;
 const DAY_S: i64 = 86_400;

@@ -20,6 +20,7 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, functions: Functions, front: 
         front,
         databases,
         listings: SortedListings::default(),
+        delays: platform.delays.clone(),
     });
     platform.tasks.spawn(DeleteSecrets::new(platform.clock.clone()));
     platform.tasks.spawn(RotateSecrets(context.clone()));

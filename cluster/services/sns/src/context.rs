@@ -9,6 +9,7 @@ use crate::queues::Queues;
 use crate::signing::Signer;
 use breakwater_aws::Arn;
 use breakwater_meta::{MetaClient, Mirror};
+use breakwater_rehearsal::Rehearsals;
 use breakwater_resources::{Api, Location, ResourceKind, Tags};
 use breakwater_service_keys::{DataKeyCache, ServiceKeys};
 use breakwater_types::formats::{Formats, METRICS, RECOVERY};
@@ -33,6 +34,7 @@ pub struct Context {
     pub mailer: Option<Mailer>,
     pub queues: Queues,
     pub formats: Arc<Formats>,
+    pub rehearsals: Arc<Rehearsals>,
     /// Admits one publisher for each FIFO topic at a time on this node, because their transactions would conflict.
     pub fifo_publishers: KeyedLimit,
     pub backlog: Backlog,

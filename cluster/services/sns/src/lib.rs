@@ -12,6 +12,7 @@ mod attributes;
 mod backlog;
 mod confirmation;
 mod context;
+mod duplicates;
 mod encryption;
 mod envelope;
 mod fifo;

@@ -4,6 +4,7 @@
 use super::deadline;
 use crate::context::Context;
 use crate::record::{ROTATIONS, RotationRecord, SecretRecord, secret_key};
+use crate::rotation_pause::is_paused;
 use crate::versions::{CURRENT, PENDING};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{RangeRequest, Txn};
@@ -90,6 +91,9 @@ async fn advance(ctx: Arc<Context>, mut stored: Versioned<RotationRecord>) -> Re
         return write(&ctx, &stored, Some(secret)).await;
     };
     let step = STEPS.get(rotation.step as usize).copied().unwrap_or(STEPS[0]);
+    if step == STEPS[3] && is_paused(&ctx, &scope, &secret.record, &version, deadline()).await? {
+        return Ok(());
+    }
     let function = ctx.functions.named(&rotation.function);
     let function = function.ok_or_else(|| TaskError::other("the rotation function is not configured on this node"))?;
     let run = function.run(&ctx, (&scope, &name, &rotation.arn), step, &version);

@@ -5,6 +5,7 @@
 
 use crate::attributes;
 use crate::context::Context;
+use crate::duplicates::{self, Schedule};
 use crate::encryption::MessageKey;
 use crate::http::{SendError, Sender};
 use crate::keyed_limit::KeyedLimit;
@@ -177,7 +178,7 @@ impl Dispatcher {
     /// Returns false if this node has lost the leadership.
     async fn run(&self, job: &Job) -> bool {
         // A delivery never changes, so its revision doesn't matter.
-        let outcome = match crash_guard::run("task.delivery", &job.key, 0, self.deliver(job)).await {
+        let outcome = match crash_guard::run("task.delivery", &job.key, 0, self.deliver_as_scheduled(job)).await {
             Some(outcome) => outcome,
             None if crash_guard::is_set_aside(&job.key) => Outcome::Failed("the delivery crashed twice".to_owned()),
             None => Outcome::LostLeadership,
@@ -239,6 +240,23 @@ impl Dispatcher {
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(KEY_RETRY_DELAY_MAX);
         }
+    }
+
+    /// In rehearsal mode a delivery waits, and may be repeated.
+    async fn deliver_as_scheduled(&self, job: &Job) -> Outcome {
+        let rehearsals = &self.ctx().rehearsals;
+        let Some(schedule) = Schedule::draw(rehearsals, &job.message) else { return self.deliver(job).await };
+        let account = &job.message.scope.account;
+        duplicates::wait(rehearsals, account, schedule.first_delay).await;
+        let outcome = self.deliver(job).await;
+        if let (Outcome::Delivered, Some(delay)) = (&outcome, schedule.repeat_delay)
+            && duplicates::wait(rehearsals, account, delay).await
+            && self.is_subscribed(job).await
+        {
+            // The message has been delivered, whatever becomes of its duplicate.
+            self.deliver(job).await;
+        }
+        outcome
     }
 
     async fn deliver(&self, job: &Job) -> Outcome {
