@@ -25,7 +25,7 @@ def wrap(account: Account, command: Sequence[str | os.PathLike[str]]) -> list[st
     if isinstance(command, str):
         raise TypeError("The command must be a list of arguments.")
     options = [f"--root={folder.parent}", f"--name={folder.name}", f"--account={account.id}"]
-    return [find_program(), "with-names", *options, "--", *map(os.fspath, command)]
+    return [find_program(), "with-names", *options, "--", *(os.fspath(argument) for argument in command)]
 
 
 def replace_addresses(account: Account, load_balancer: str, wait: bool) -> None:
