@@ -275,8 +275,16 @@ impl Observer {
         }
         self.add_new(events);
         let resources = resources.map_or_else(|| before.resources.clone(), Arc::new);
-        let view =
-            View { version: before.version + 1, impairments, hosts, control_groups, resources, faults, api_faults, rehearsals };
+        let view = View {
+            version: before.version + 1,
+            impairments,
+            hosts,
+            control_groups,
+            resources,
+            faults,
+            api_faults,
+            rehearsals,
+        };
         *self.view.lock() = Arc::new(view);
     }
 

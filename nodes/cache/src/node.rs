@@ -8,15 +8,18 @@ use crate::limits::ConnectionLimits;
 use crate::member::{self, Key};
 use crate::metrics::{self, MetricValues, ServerMetrics};
 use crate::proxy::Fence;
+use crate::relay::Relay;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord};
 use breakwater_cache_contract::outages::{OUTAGES, PowerOutage};
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report};
+use breakwater_faults_contract::impairments;
 use breakwater_identity::Credentials;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
+use breakwater_rehearsal::{LIST_PATH, Rehearsals};
 use breakwater_supervisor::{Peers, Records, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, NodeName, SharedClock, Zone};
@@ -26,9 +29,9 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
 const START_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -39,6 +42,8 @@ pub struct ActivePrimary {
     pub generation: u64,
     pub fence: Arc<Fence>,
     pub folder: PathBuf,
+    /// It is set when the primary steps down.
+    pub keeps_connections: Arc<OnceCell<bool>>,
 }
 
 /// The state that all members on a host share.
@@ -51,6 +56,7 @@ pub struct Host {
     pub caches: Records<CacheRecord>,
     pub copies: Records<CopyRecord>,
     pub peers: Peers,
+    pub rehearsals: Arc<Rehearsals>,
     /// The control nodes.
     pub control: Vec<NodeName>,
     pub data: PathBuf,
@@ -62,6 +68,8 @@ pub struct Host {
     pub published: Published,
     pub reports: Mutex<BTreeMap<Key, Report>>,
     pub primaries: Mutex<BTreeMap<Key, ActivePrimary>>,
+    /// The members' relays, in rehearsal mode.
+    pub relays: Mutex<BTreeMap<Key, Weak<Relay>>>,
     pub granted_leases: GrantedLeases,
     pub metric_values: Mutex<MetricValues>,
 }
@@ -71,8 +79,12 @@ impl Host {
         self.data.join(format!("{}-{}", key.0, key.1))
     }
 
-    /// Whether an experiment has interrupted the power of the cache's servers in this zone.
+    /// Whether an experiment or a scenario has interrupted the power of the cache's servers in this zone.
     pub fn has_outage(&self, record: &CacheRecord) -> bool {
+        let records = self.rehearsals.records(impairments::PREFIX);
+        if impairments::is_powered_off(&records, &record.owner, self.zone.as_ref(), self.clock.unix_ms()) {
+            return true;
+        }
         self.outages.all().iter().any(|outage| {
             outage.owner == record.owner
                 && self.zone.as_ref() == Some(&outage.zone)
@@ -115,6 +127,11 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     joining.wait_for_control_store(pages).await?;
     let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     let (caches, peers) = (Records::new(meta.clone(), CACHES), Peers::new(transport.clone(), &meta));
+    let rehearsals = Rehearsals::follow(meta.clone());
+    pages.action(LIST_PATH, {
+        let rehearsals = rehearsals.clone();
+        move |_| std::future::ready(Ok(json!(rehearsals.switches())))
+    });
     let (copies, outages) = (Records::new(meta.clone(), COPIES), Records::new(meta, OUTAGES));
     for mirror in [&caches.mirror, &copies.mirror, &outages.mirror, &peers.nodes] {
         mirror.filled(Instant::now() + START_TIMEOUT).await;
@@ -128,6 +145,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         caches,
         copies,
         peers,
+        rehearsals,
         control: joining.control.clone(),
         data: common.data_dir.clone(),
         identity: common.identity_dir.clone(),
@@ -142,6 +160,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         published: settings.published,
         reports: Mutex::default(),
         primaries: Mutex::default(),
+        relays: Mutex::default(),
         granted_leases: GrantedLeases::default(),
         metric_values: Mutex::default(),
     });

@@ -73,6 +73,7 @@ async fn serve(
     parts.spawn(network::run(host.clone()));
     parts.spawn(balancers::run(host.clone()));
     parts.spawn(volumes::run(host.clone()));
+    parts.spawn(volumes::pauses::run(host.clone()));
     parts.spawn(snapshots::run(host.clone()));
     parts.spawn(images::run(host.clone()));
     parts.spawn(follow_idleness(host.clone()));

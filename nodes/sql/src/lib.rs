@@ -26,6 +26,7 @@ mod mount;
 mod node;
 mod parameters;
 mod pieces;
+mod power;
 mod rdsutils;
 mod received_wal;
 mod region;

@@ -39,6 +39,16 @@ pub struct Instance {
 
 resource!(Instance, "instance");
 
+/// The code of the reason of an instance that a power interruption has stopped, and that starts again after it.
+pub const POWER_LOSS: &str = "Server.PowerInterruption";
+
+impl Instance {
+    pub fn has_lost_power(&self) -> bool {
+        matches!(self.state, InstanceState::Stopping | InstanceState::Stopped)
+            && self.reason.as_ref().is_some_and(|reason| reason.code == POWER_LOSS)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceState {
     /// The host boots the instance once all its volumes are ready, and reports `Started` or `Failed`.

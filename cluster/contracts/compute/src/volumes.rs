@@ -23,6 +23,14 @@ pub struct Volume {
 
 resource!(Volume, "volume");
 
+impl Volume {
+    /// Whether it is in the zone, attached, and not deleted with its instance. As in AWS's scenario, one such volume is
+    /// paused after a power interruption.
+    pub fn outlives_instance_in(&self, zone: &str) -> bool {
+        self.zone.as_str() == zone && self.attachment.as_ref().is_some_and(|it| !it.delete_on_termination)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeState {
     /// The host creates the image from the source, and reports `Ready` or `Failed`.

@@ -15,6 +15,8 @@ pub const DELAY_MS_MAX: u64 = 300_000;
 pub const FAULTS_MAX: usize = 100;
 /// Faults never apply to the services that end them.
 pub const EXEMPT_SERVICES: [&str; 2] = ["fis", "breakwater"];
+/// An outage that names no services spares these, as AWS's of December 2021 did.
+pub const STORAGE_SERVICES: [&str; 2] = ["dynamodb", "s3"];
 
 #[must_use]
 pub fn key(id: &str) -> Vec<u8> {
@@ -37,6 +39,9 @@ pub enum Effect {
     Error(ErrorKind),
     /// The call waits, and then runs.
     Delay { ms: u64 },
+    /// The call fails as unavailable, half of the time only after it has hung. Auto Scaling's calls to EC2 fail too. It is
+    /// stored from format 9 on.
+    Outage { hang_ms: u64 },
 }
 
 /// A call is affected if it matches every list that isn't empty. In names and ARNs, `*` matches any text.
@@ -68,10 +73,17 @@ impl ApiFault {
         self.ends_unix_ms.is_none_or(|end| now_unix_ms < end)
     }
 
+    #[must_use]
+    pub fn spares_storage(&self) -> bool {
+        matches!(self.effect, Effect::Outage { .. }) && self.services.is_empty()
+    }
+
     /// The checks that need no more than the call's name.
     #[must_use]
     pub fn matches_operation(&self, account: &AccountId, service: &str, operation: &str) -> bool {
-        !EXEMPT_SERVICES.contains(&service)
+        let is_spared =
+            EXEMPT_SERVICES.contains(&service) || self.spares_storage() && STORAGE_SERVICES.contains(&service);
+        !is_spared
             && self.account.as_ref().is_none_or(|own| own == account)
             && any_or_empty(&self.services, |pattern| matches(pattern, service))
             && any_or_empty(&self.operations, |pattern| matches(pattern, operation))
@@ -151,12 +163,16 @@ impl fmt::Display for ApiFault {
             Effect::Error(ErrorKind::Unavailable) => f.write_str("unavailable errors")?,
             Effect::Error(ErrorKind::Throttling) => f.write_str("throttling errors")?,
             Effect::Delay { ms } => write!(f, "a delay of {ms} ms")?,
+            Effect::Outage { .. } => f.write_str("an API outage")?,
         }
         write!(f, " in {} % of", self.percent)?;
         for list in [&self.services, &self.operations].into_iter().filter(|list| !list.is_empty()) {
             write!(f, " {}", list.join(", "))?;
         }
         f.write_str(" calls")?;
+        if self.spares_storage() {
+            write!(f, " except those of {}", STORAGE_SERVICES.join(" and "))?;
+        }
         for (word, list) in [("on", &self.resources), ("by", &self.principals)] {
             if !list.is_empty() {
                 write!(f, " {word} {}", list.join(", "))?;

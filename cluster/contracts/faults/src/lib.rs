@@ -6,3 +6,4 @@
 pub mod api;
 pub mod hosts;
 pub mod impairments;
+pub mod scenarios;

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub const INCOMPATIBLE_PARAMETERS: &str = "the server doesn't start with its parameters: ";
 /// The [`crate::Report::problem`] of a standby for whose replay a requested failover has to wait.
 pub const REPLAY_BEHIND: &str = "it hasn't replayed the WAL that it has received";
+/// The [`crate::Report::problem`] of a server that a scenario has switched off.
+pub const NO_POWER: &str = "its zone has no power";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {

@@ -17,7 +17,7 @@ pub use encryption::{Encryption, KeyState, StorageKey};
 pub use external::{
     ExternalReplica, ExternalSource, REPLICATION_ROLE_PREFIX, REPLICATION_ROLES, Secret, replication_role,
 };
-pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS, REPLAY_BEHIND};
+pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS, NO_POWER, REPLAY_BEHIND};
 pub use size::{SHARED_BUFFERS_BY_FORMULA, Size};
 
 use breakwater_failover::Group;

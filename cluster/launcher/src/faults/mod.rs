@@ -12,6 +12,7 @@ mod random;
 mod reconcile;
 pub mod rehearsal;
 pub mod resources;
+pub mod scenarios;
 
 use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
@@ -44,6 +45,7 @@ pub fn list(region: &Region, status: &Status) -> Vec<String> {
     lines.extend(ledger.slow.iter().map(|slow| format!("slow {} by {} ms", slow.target, slow.ms)));
     lines.extend(ledger.resources.iter().map(ToString::to_string));
     lines.extend(api::list(region, status).iter().map(api::describe));
+    lines.extend(scenarios::list(region, status));
     lines
 }
 
@@ -68,6 +70,10 @@ pub fn clear(region: &Region, source: &str, report: &mut dyn FnMut(&str)) -> Res
             Ok(()) => report(&format!("ended {fault}")),
             Err(error) => errors.push(format!("{fault}: {error:#}")),
         }
+    }
+    match scenarios::end(region, None) {
+        Ok(ended) => ended.iter().for_each(|impairment| report(&format!("ended {impairment}"))),
+        Err(error) => errors.push(format!("scenarios: {error:#}")),
     }
     match api::remove(region, None) {
         Ok(ended) => ended.iter().for_each(|fault| report(&format!("ended {fault}"))),

@@ -208,3 +208,24 @@ async fn a_client_token_repeats_its_response_until_it_expires() {
         assert_eq!(create().await["RouteTable"] == first["RouteTable"], is_repeated);
     }
 }
+
+#[tokio::test]
+async fn a_new_leader_starts_only_the_instances_that_a_power_interruption_has_stopped() {
+    use crate::instances::impairments::FollowPowerInterruptions;
+    use breakwater_compute_contract::instances::{POWER_LOSS, StateReason};
+    let fixture = Fixture::start().await;
+    fixture.store_instances(3).await;
+    let account = &fixture.node.scope.account;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let marked = fixture.ctx.transact(account, deadline, |store| {
+        let reason = Some(StateReason { code: POWER_LOSS.to_owned(), message: String::new() });
+        let mut instances = store.all::<Instance>()?.into_iter().take(2);
+        instances.try_for_each(|instance| store.put(&Instance { reason: reason.clone(), ..instance }))
+    });
+    marked.await.unwrap();
+    fixture.call("StopInstances", json!({"InstanceIds": [format!("i-{:017x}", 2)]})).await;
+    fixture.node.run_once(&FollowPowerInterruptions::new(&fixture.ctx)).await.unwrap();
+    let instances = fixture.ctx.read(account, deadline).await.unwrap().all::<Instance>().unwrap();
+    let states: Vec<InstanceState> = instances.iter().map(|instance| instance.state).collect();
+    assert_eq!(states, [InstanceState::Pending, InstanceState::Stopped, InstanceState::Stopped]);
+}

@@ -3,11 +3,11 @@
 use crate::{Context, conflict, invalid, wait_deadline};
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
-use breakwater_faults_contract::api::{self, ApiFault, FAULTS_MAX};
+use breakwater_faults_contract::api::{self, ApiFault, Effect, FAULTS_MAX};
 use breakwater_faults_contract::hosts::Order;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Op, RangeRequest, Txn};
-use breakwater_types::formats::RECOVERY;
+use breakwater_types::formats::{INTEGRITY, RECOVERY};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -43,12 +43,16 @@ impl Context {
     }
 
     /// A misspelt name would silently match no call.
-    pub(crate) fn check_names(&self, fault: &ApiFault) -> Result<(), AwsError> {
-        if let Some(unknown) = fault.services.iter().find(|it| self.service_names(std::slice::from_ref(it)).is_empty())
-        {
+    pub(crate) fn check_services(&self, patterns: &[String]) -> Result<(), AwsError> {
+        if let Some(unknown) = patterns.iter().find(|it| self.service_names(std::slice::from_ref(it)).is_empty()) {
             let all = self.service_names(&[]).join(", ");
             return Err(invalid(format!("no service {unknown:?}: the services are {all}")));
         }
+        Ok(())
+    }
+
+    pub(crate) fn check_names(&self, fault: &ApiFault) -> Result<(), AwsError> {
+        self.check_services(&fault.services)?;
         if let Some(url) = fault.resources.iter().find(|resource| resource.contains("://")) {
             return Err(invalid(format!("{url:?} is a URL: name a resource by its name or ARN")));
         }
@@ -84,7 +88,8 @@ impl Context {
     /// Starts the fault now, with the duration that it has. If a fault with its id is stored, returns that one instead.
     #[boxed]
     pub async fn add_api_fault(&self, mut fault: ApiFault, deadline: Instant) -> Result<ApiFault, AwsError> {
-        if self.platform.formats.active() < RECOVERY {
+        let format = if matches!(fault.effect, Effect::Outage { .. }) { INTEGRITY } else { RECOVERY };
+        if self.platform.formats.active() < format {
             return Err(conflict("faults of the API need all nodes on this release: finish the upgrade first"));
         }
         self.check_names(&fault)?;

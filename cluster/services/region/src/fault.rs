@@ -4,6 +4,8 @@ use crate::access::Subject;
 use crate::{Context, seconds};
 use breakwater_faults_contract::api::{ApiFault, Effect};
 use breakwater_faults_contract::hosts::{FaultKind, FaultState, INSTANCE_PREFIX, OrderedFault};
+use breakwater_faults_contract::impairments::{Impairment, ImpairmentRecord};
+use breakwater_faults_contract::scenarios::{API_OUTAGE, DEFAULT_SERVICES};
 use breakwater_types::AccountId;
 use serde_json::{Value, json};
 
@@ -14,6 +16,8 @@ pub const ALL: &str = "all";
 pub enum Fault {
     /// Errors or delays of calls, which the control store has.
     Api(ApiFault),
+    /// The other scenarios than an API outage, and some faults of experiments. The control store has them too.
+    Impairment(ImpairmentRecord),
     /// Any other, which the fault controller has.
     Ordered(OrderedFault),
 }
@@ -23,13 +27,17 @@ impl Fault {
         match self {
             Fault::Api(ApiFault { effect: Effect::Error(_), .. }) => "errors",
             Fault::Api(ApiFault { effect: Effect::Delay { .. }, .. }) => "delay",
+            Fault::Api(ApiFault { effect: Effect::Outage { .. }, .. }) => API_OUTAGE,
+            Fault::Impairment(record) => record.impairment.word(),
             Fault::Ordered(fault) => fault.kind.word(),
         }
     }
 
     pub fn target(&self) -> String {
         match self {
-            Fault::Api(fault) if fault.services.is_empty() => ALL.to_owned(),
+            Fault::Api(fault) if fault.spares_storage() => DEFAULT_SERVICES.to_owned(),
+            Fault::Api(fault) if fault.services.is_empty() || fault.services == ["*"] => ALL.to_owned(),
+            Fault::Impairment(record) => record.impairment.target(),
             Fault::Api(fault) => fault.services.join(","),
             Fault::Ordered(fault) => fault.target.clone(),
         }
@@ -39,6 +47,7 @@ impl Fault {
     pub fn account(&self) -> Option<&AccountId> {
         match self {
             Fault::Api(fault) => fault.account.as_ref(),
+            Fault::Impairment(record) => record.account.as_ref(),
             Fault::Ordered(fault) => fault.account.as_ref(),
         }
     }
@@ -48,6 +57,7 @@ impl Fault {
             Fault::Api(fault) => {
                 return Subject::Services { account: fault.account.clone(), names: ctx.service_names(&fault.services) };
             }
+            Fault::Impairment(record) => return subject_of_impairment(ctx, record),
             Fault::Ordered(fault) => fault,
         };
         match (fault.account.clone(), fault.target.strip_prefix(INSTANCE_PREFIX)) {
@@ -62,6 +72,7 @@ impl Fault {
     pub fn has_ended(&self, now_unix_ms: i64) -> bool {
         match self {
             Fault::Api(fault) => !fault.is_active(now_unix_ms),
+            Fault::Impairment(record) => !record.is_active(now_unix_ms),
             Fault::Ordered(fault) => fault.has_ended(),
         }
     }
@@ -69,6 +80,7 @@ impl Fault {
     pub fn describe(&self, now_unix_ms: i64) -> Value {
         let (id, source, started_unix_ms, ends_unix_ms) = match self {
             Fault::Api(ApiFault { id, source, started_unix_ms, ends_unix_ms, .. })
+            | Fault::Impairment(ImpairmentRecord { id, source, started_unix_ms, ends_unix_ms, .. })
             | Fault::Ordered(OrderedFault { id, source, started_unix_ms, ends_unix_ms, .. }) => {
                 (id, source, started_unix_ms, ends_unix_ms)
             }
@@ -103,5 +115,15 @@ impl Fault {
             FaultState::Active | FaultState::Ended => {}
         }
         description
+    }
+}
+
+fn subject_of_impairment(ctx: &Context, record: &ImpairmentRecord) -> Subject {
+    match (record.account.clone(), record.impairment.zone(), &record.impairment) {
+        (Some(account), Some(zone), _) => Subject::Zone { account, name: zone.to_owned() },
+        (account, _, Impairment::NoAddresses { services }) => {
+            Subject::Services { account, names: ctx.service_names(services) }
+        }
+        (account, ..) => Subject::Services { account, names: vec!["ec2"] },
     }
 }

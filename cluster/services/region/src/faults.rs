@@ -8,6 +8,7 @@ use crate::{Context, decode, not_found};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_faults_contract::api::ApiFault;
 use breakwater_faults_contract::hosts::{Order, OrderedFault};
+use breakwater_faults_contract::impairments::ImpairmentRecord;
 use breakwater_types::AccountId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,7 +31,10 @@ impl FaultRequest {
         let refreshed = ctx.current_report(call).await;
         let fault = match ctx.reported_fault(&self.id) {
             Some(fault) => Some(Fault::Ordered(fault)),
-            None => ctx.list_api_faults().await.into_iter().find(|fault| fault.id == self.id).map(Fault::Api),
+            None => match ctx.list_api_faults().await.into_iter().find(|fault| fault.id == self.id) {
+                Some(fault) => Some(Fault::Api(fault)),
+                None => ctx.list_impairments().await.into_iter().find(|it| it.id == self.id).map(Fault::Impairment),
+            },
         };
         if fault.is_none() {
             // A controller that isn't running may have it.
@@ -110,6 +114,12 @@ impl Operation for EndFault {
                 let now = ctx.platform.clock.unix_ms();
                 Fault::Api(ApiFault { ends_unix_ms: Some(fault.ends_unix_ms.map_or(now, |end| end.min(now))), ..fault })
             }
+            Some(Fault::Impairment(record)) => {
+                let mut ended = ctx.end_impairments(&|other| other.id == record.id, call.deadline).await?;
+                let now = ctx.platform.clock.unix_ms();
+                let ends_unix_ms = Some(record.ends_unix_ms.map_or(now, |end| end.min(now)));
+                Fault::Impairment(ended.pop().unwrap_or(ImpairmentRecord { ends_unix_ms, ..record }))
+            }
             Some(Fault::Ordered(fault)) => {
                 start_end(ctx, call, &fault).await?;
                 Fault::Ordered(ctx.settled(call, fault).await?)
@@ -139,6 +149,7 @@ async fn end_api_faults(
 async fn current(ctx: &Context, call: &Call, account: Option<&AccountId>) -> Result<Vec<Fault>, AwsError> {
     let ordered = ctx.current_report(call).await?.faults.clone().into_iter().map(Fault::Ordered);
     let all = ordered.chain(ctx.list_api_faults().await.into_iter().map(Fault::Api));
+    let all = all.chain(ctx.list_impairments().await.into_iter().map(Fault::Impairment));
     let now = ctx.platform.clock.unix_ms();
     let is_listed = |fault: &Fault| {
         !fault.has_ended(now)
@@ -211,6 +222,7 @@ impl Operation for ClearFaults {
             }
         }
         end_api_faults(ctx, call, &|fault| fault.account.as_ref() == Some(&account)).await?;
+        ctx.end_impairments_of(&account, call.deadline).await?;
         let mut have_ended = true;
         for fault in ending {
             have_ended &= ctx.settled(call, fault).await?.has_ended();

@@ -278,3 +278,69 @@ async fn policies_name_hosts_and_services_and_a_power_user_cannot_empty_an_accou
     }
     assert!(fixture.region.emptied.lock().is_empty());
 }
+
+async fn add_zone(fixture: &Fixture) {
+    let node = breakwater_meta::records::NodeRecord {
+        name: "x".parse().unwrap(),
+        kind: NodeKind::Control,
+        zone: Some("az-a".parse().unwrap()),
+        rpc: ([127, 0, 0, 1], 1).into(),
+        raft_id: 1,
+    };
+    let key = breakwater_meta::records::node_key(&node.name);
+    fixture.node.put(key, breakwater_meta::records::to_stored(&node).unwrap()).await.unwrap();
+    fixture.node.sync(&fixture.node.platform.nodes).await.unwrap();
+}
+
+#[tokio::test]
+async fn any_account_runs_scenarios_that_end_on_time_or_on_request() {
+    let fixture = Fixture::new(OTHER).await;
+    add_zone(&fixture).await;
+    let request = json!({"Action": "slow-zone", "Target": "us-east-1a", "DurationSeconds": 60, "ClientToken": "a"});
+    let slow = fixture.inject(request.clone()).await;
+    assert_eq!((&slow["Target"], &slow["State"]), (&json!("az-a"), &json!("active")));
+    assert_eq!(fixture.inject(request).await, slow);
+    let power = fixture.inject(json!({"Action": "zone-power-interruption", "Target": "az-a"})).await;
+    // Without a data volume, no recovery follows.
+    assert_eq!(power["EndTime"].as_f64().unwrap() - power["StartTime"].as_f64().unwrap(), 1_800.0);
+    let outage = fixture.inject(json!({"Action": "api-outage", "Target": "default"})).await;
+    let names = fixture.inject(json!({"Action": "name-without-addresses", "Target": "dyn*"})).await;
+    assert_eq!((&outage["Target"], &names["Target"]), (&json!("default"), &json!("dynamodb")));
+    fixture.node.clock.advance_ms(60_000);
+    assert_eq!(fixture.listed().await.len(), 3);
+    for _ in 0..2 {
+        assert_eq!(fixture.call("EndFault", json!({"Id": power["Id"]})).await.unwrap()["Fault"]["State"], "ended");
+    }
+    assert_eq!(fixture.listed().await.len(), 2);
+    fixture.call("ClearFaults", json!({})).await.unwrap();
+    assert!(fixture.listed().await.is_empty());
+
+    let id = json!({"Id": slow["Id"]});
+    assert_eq!(fixture.call("GetFault", id.clone()).await.unwrap()["Fault"]["State"], "ended");
+    fixture.node.clock.advance_ms(600_000);
+    fixture.node.run_once(&crate::scenarios::ExpireImpairments(fixture.node.platform.clone())).await.unwrap();
+    assert_eq!(fixture.code("GetFault", id).await, "ResourceNotFoundException");
+}
+
+#[tokio::test]
+async fn an_invalid_scenario_and_one_in_another_account_are_refused() {
+    let fixture = Fixture::new(OTHER).await;
+    add_zone(&fixture).await;
+    let requests = [
+        json!({"Action": "slow-zone", "Target": "az-z"}),
+        json!({"Action": "slow-zone", "Target": "az-a", "Percent": 101}),
+        json!({"Action": "slow-zone", "Target": "az-a", "Percent": 0, "Milliseconds": 0}),
+        json!({"Action": "slow-zone", "Target": "az-a", "RecoverySeconds": 1}),
+        json!({"Action": "slow-zone", "Target": "az-a", "Account": "*"}),
+        json!({"Action": "zone-power-interruption", "Target": "az-a", "RecoverySeconds": -1}),
+        json!({"Action": "api-outage", "Target": "breakwater"}),
+        json!({"Action": "api-outage", "Target": "all", "Milliseconds": 300_001}),
+        json!({"Action": "name-without-addresses", "Target": "dynamo"}),
+    ];
+    for request in requests {
+        assert_eq!(fixture.code("InjectFault", request.clone()).await, "ValidationException", "{request}");
+    }
+    let foreign = json!({"Action": "zone-power-interruption", "Target": "az-a", "Account": OTHER});
+    assert_eq!(fixture.code("InjectFault", foreign).await, "AccessDeniedException");
+    assert!(fixture.listed().await.is_empty());
+}

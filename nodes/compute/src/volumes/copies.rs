@@ -116,7 +116,7 @@ pub async fn recover(host: &Host, volume_id: &str) -> Result<()> {
     encryption::lock_if_unused(host, volume_id).await
 }
 
-async fn suspend(store: &Store, device: &Device) -> Result<Child> {
+pub(super) async fn suspend(store: &Store, device: &Device) -> Result<Child> {
     let step = match device.number {
         Some(_) => Step::Freeze { node: device.path(store, NODE) },
         None => Step::Pause { pid_file: device.path(store, FUSE_PID) },
@@ -132,7 +132,7 @@ async fn suspend(store: &Store, device: &Device) -> Result<Child> {
     Ok(child)
 }
 
-async fn resume(store: &Store, device: &Device, mut suspension: Child) -> Result<()> {
+pub(super) async fn resume(store: &Store, device: &Device, mut suspension: Child) -> Result<()> {
     drop(suspension.stdin.take());
     let output = suspension.wait_with_output().await?;
     let errors = String::from_utf8_lossy(&output.stderr);

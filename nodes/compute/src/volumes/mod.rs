@@ -16,6 +16,7 @@ mod image_file;
 mod loop_device;
 mod mount_options;
 mod mounting;
+pub mod pauses;
 mod reconcile;
 mod requests;
 mod step;

@@ -1,5 +1,6 @@
 //! Performs one effect of a group, and records its result in the group's current record.
 
+use super::injected_errors::{check_capacity, check_outage};
 use crate::context::{elements, is_transient};
 use crate::launch_sources::run_request;
 use crate::planner::{Effect, effects};
@@ -80,6 +81,18 @@ impl Calls<'_> {
         let Some(launch) = group.launches.iter().find(|launch| launch.activity.number == number) else { return Ok(()) };
         let receipt = receipt_key(&group.scope, &launch.activity.id);
         let run = async {
+            // A launch that has already succeeded must be recorded.
+            let injected = check_outage(ctx, group, "RunInstances");
+            if let Err(error) = injected.and_then(|()| check_capacity(ctx, group, &launch.placement.zone))
+                && ctx
+                    .meta()
+                    .get(&receipt, Instant::now() + READ_TIMEOUT)
+                    .await
+                    .map_err(AwsError::unavailable)?
+                    .is_none()
+            {
+                return Err(error);
+            }
             let mut request = run_request(ctx, &group.scope, &launch.source, &launch.placement).await?;
             request["TagSpecifications"] = json!([{"ResourceType": "instance", "Tags": self.instance_tags()}]);
             self.role.call_once(&receipt, "ec2", "RunInstances", request).await
@@ -192,6 +205,7 @@ impl Calls<'_> {
     }
 
     async fn terminate(&self, id: &str) -> Result<(), TaskError> {
+        check_outage(self.ctx, self.group, "TerminateInstances")?;
         let terminate = || self.call("ec2", "TerminateInstances", json!({"InstanceIds": [id]}));
         let mut result = terminate().await;
         // As at AWS, an instance's own protections don't apply to its group.

@@ -75,7 +75,7 @@ impl Context {
 }
 
 /// Clients retry it.
-fn no_capacity(message: String) -> AwsError {
+pub fn no_capacity(message: String) -> AwsError {
     AwsError::new("InsufficientInstanceCapacity", 500, message)
 }
 
@@ -117,6 +117,10 @@ impl Capacity {
 
     pub fn names(&self) -> BTreeSet<NodeName> {
         self.0.iter().map(|host| host.name.clone()).collect()
+    }
+
+    pub fn has_room(&self, size: InstanceType) -> bool {
+        self.0.iter().any(|host| host.fits(size, (host.used_memory_mib, host.used_vcpus)))
     }
 
     /// Reserves room on the reachable host whose instances use the least memory.

@@ -2,6 +2,7 @@
 
 use super::describe::{Describer, reservation};
 use super::hosts::{self, Capacity, Health, Host};
+use super::impairments::ClosedZones;
 use super::launch_request::{Interface, Launch, RunRequest, decode_user_data};
 use super::profiles::PASS_ROLE;
 use super::record::{InstanceDetails, with_metadata_keys};
@@ -134,8 +135,10 @@ fn counts(store: &Store<'_>, request: &RunRequest, launch: &Launch) -> Result<(u
     Ok((min, max.min(allowed)))
 }
 
-fn capacity(store: &Store<'_>, launch: &Launch) -> Result<Capacity, AwsError> {
-    Capacity::of(store, |host| launch.network.subnets.iter().any(|subnet| subnet.zone == host.zone))
+fn capacity(store: &Store<'_>, launch: &Launch, closed: &ClosedZones) -> Result<Capacity, AwsError> {
+    let zones: Vec<&Zone> = launch.network.subnets.iter().map(|subnet| &subnet.zone).collect();
+    closed.check(store, &zones)?;
+    Capacity::of(store, |host| zones.contains(&&host.zone) && !closed.contains(&host.zone))
 }
 
 /// Returns a host for as many instances as fit.
@@ -318,14 +321,15 @@ impl Ec2Operation for RunInstances {
         if op.is_dry_run() {
             return Err(admission::dry_run());
         }
-        let capacity_before = capacity(&store, launch)?;
+        let closed = ClosedZones::draw(op, &store);
+        let capacity_before = capacity(&store, launch, &closed)?;
         let reachable = hosts::probe(op.ctx, capacity_before.names()).await;
         for _ in 1..place(capacity_before, size, counts_before, &reachable)?.len() {
             plans.push(plan_volumes(op, launch).await?);
         }
         op.transact(|store| {
             let (min, max) = counts(store, request, launch)?;
-            let hosts = place(capacity(store, launch)?, size, (min, max.min(plans.len())), &reachable)?;
+            let hosts = place(capacity(store, launch, &closed)?, size, (min, max.min(plans.len())), &reachable)?;
             let (reservation_id, mut instances) = (kinds::new_id("r"), Vec::new());
             for ((host, plans), launch_index) in hosts.into_iter().zip(&plans).zip(0..) {
                 instances.push(create(store, (host.name, &host.zone), plans, (&reservation_id, launch_index))?);

@@ -1,6 +1,7 @@
 //! StartInstances, StopInstances, RebootInstances and TerminateInstances.
 
 use super::hosts::{self, Capacity};
+use super::impairments::{ClosedZones, keep_stopped};
 use super::record::{CONDITION_KEYS, InstanceDetails, InstanceIds, describe_state, incorrect_state, reason, set_state};
 use super::types::InstanceType;
 use crate::errors::invalid_value;
@@ -37,6 +38,7 @@ fn shut_down(
 }
 
 pub fn stop(store: &mut Store<'_>, instance: &mut Instance, is_forced: bool) -> Result<(), AwsError> {
+    keep_stopped(store, instance)?;
     let id = &instance.id;
     match instance.state {
         InstanceState::Stopped => Ok(()),
@@ -74,7 +76,7 @@ pub fn reboot(store: &mut Store<'_>, instance: &mut Instance, is_forced: bool) -
     store.put(instance)
 }
 
-fn check_root_volume(store: &Store<'_>, instance: &Instance) -> Result<(), AwsError> {
+pub(super) fn check_root_volume(store: &Store<'_>, instance: &Instance) -> Result<(), AwsError> {
     let Instance { id, root_device, .. } = instance;
     let mut attachments = store.all::<Volume>()?.into_iter().filter_map(|volume| volume.attachment);
     if attachments.any(|attachment| attachment.instance_id == *id && attachment.device == *root_device) {
@@ -129,10 +131,12 @@ impl Ec2Operation for StartInstances {
         let names = request.instance_ids.unique().map(|id| Ok(store.get::<Instance>(id)?.host));
         let names = names.collect::<Result<BTreeSet<_>, AwsError>>()?;
         let reachable = hosts::probe(op.ctx, names).await;
+        let closed = ClosedZones::draw(op, &store);
         let start = |store: &mut Store<'_>, instance: &mut Instance| match instance.state {
             InstanceState::Pending | InstanceState::Running => Ok(()),
             InstanceState::Stopped => {
                 check_root_volume(store, instance)?;
+                closed.check(store, &[&instance.zone])?;
                 // Its volumes are on that host.
                 let mut capacity = Capacity::of(store, |host| host.name == instance.host)?;
                 capacity.take(InstanceType::named(&instance.instance_type)?, &reachable)?;

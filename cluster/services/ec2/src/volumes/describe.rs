@@ -7,6 +7,7 @@ use crate::store::Store;
 use crate::{ec2_operation, networks};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume, VolumeSource, VolumeState};
+use breakwater_faults_contract::impairments::{self, ImpairmentRecord};
 use breakwater_resources::seconds;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -100,10 +101,12 @@ impl Ec2Operation for DescribeVolumeStatus {
     async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
         let hosts = op.read().await?.all::<Volume>()?.into_iter().map(|volume| volume.host).collect();
         let reachable = reachable(op.ctx, hosts).await;
+        let records: Vec<ImpairmentRecord> = op.ctx.platform.rehearsals.records(impairments::PREFIX);
         op.describe("VolumeStatuses", &request.volume_ids, |store, volume: &Volume| {
+            let is_paused = records.iter().any(|it| it.pauses_volume(&volume.account, &volume.id, store.now_unix_ms));
             let (status, io_enabled) = match volume.state {
                 VolumeState::Creating | VolumeState::Deleting => ("insufficient-data", "insufficient-data"),
-                VolumeState::Ready if reachable.contains(&volume.host) => ("ok", "passed"),
+                VolumeState::Ready if reachable.contains(&volume.host) && !is_paused => ("ok", "passed"),
                 VolumeState::Ready | VolumeState::Failed(_) => ("impaired", "failed"),
             };
             let events = match &volume.state {
