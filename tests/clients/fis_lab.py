@@ -18,6 +18,9 @@ LONG_DURATION = "PT20M"
 TARGET_KEYS = {
     "aws:ec2:instance": "Instances",
     "aws:ec2:subnet": "Subnets",
+    "aws:ec2:ebs-volume": "Volumes",
+    "aws:ec2:autoscaling-group": "AutoScalingGroups",
+    "aws:rds:cluster": "Clusters",
     "aws:rds:db": "DBInstances",
     "aws:elasticache:replicationgroup": "ReplicationGroups",
     "aws:iam:role": "Roles",

@@ -168,6 +168,39 @@ resource "aws_fis_experiment_template" "bad_day" {
   }
 }
 
+# The scenarios need no target. The test only creates this template.
+resource "aws_fis_experiment_template" "scenarios" {
+  description = "Every scenario"
+  role_arn    = aws_iam_role.experiments.arn
+
+  stop_condition {
+    source = "none"
+  }
+
+  dynamic "action" {
+    for_each = {
+      zone-power-interruption = { availabilityZoneIdentifier = "${var.region}b", recoveryDuration = "PT5M" }
+      slow-zone               = { availabilityZoneIdentifier = "${var.region}c" }
+      api-outage              = { services = "ec2,sts" }
+      name-without-addresses  = { services = "dynamodb" }
+    }
+
+    content {
+      name      = action.key
+      action_id = "aws:breakwater:${action.key}"
+
+      dynamic "parameter" {
+        for_each = merge(action.value, { duration = "PT5M" })
+
+        content {
+          key   = parameter.key
+          value = parameter.value
+        }
+      }
+    }
+  }
+}
+
 output "template_id" {
   value = aws_fis_experiment_template.bad_day.id
 }

@@ -52,6 +52,10 @@ impl Action {
 }
 
 impl Target {
+    pub fn selects_nothing(&self) -> bool {
+        self.arns.is_empty() && self.tags.is_empty() && self.filters.is_empty() && self.parameters.is_empty()
+    }
+
     fn describe(&self) -> Value {
         let filters = self.filters.iter().map(|(path, values)| json!({"path": path, "values": values}));
         json!({

@@ -1,10 +1,13 @@
 //! The parameters of actions and targets: their formats, and typed access to their values.
 
 use crate::prelude::*;
+use crate::validation::models_of;
 use breakwater_resources::zones;
 use breakwater_types::Region;
 
 pub const DURATION_MS_MAX: i64 = 12 * 3_600_000;
+/// It follows the action's `duration`.
+pub const RECOVERY_DURATION: &str = "recoveryDuration";
 const ALARMS_MAX: usize = 5;
 
 #[derive(Clone, Copy)]
@@ -14,6 +17,9 @@ pub enum Format {
     Boolean,
     /// From 1 to this number.
     Number(u64),
+    NumberOrZero(u64),
+    /// Prefixes of IAM actions, separated by commas.
+    Services,
     OneOf(&'static [&'static str]),
     /// Separated by commas.
     SomeOf(&'static [&'static str]),
@@ -86,6 +92,13 @@ impl Format {
             Format::Number(max) => {
                 (value.parse().is_ok_and(|number| (1..=max).contains(&number)), format!("a number from 1 to {max}"))
             }
+            Format::NumberOrZero(max) => {
+                (value.parse().is_ok_and(|number: u64| number <= max), format!("a number from 0 to {max}"))
+            }
+            Format::Services => (
+                split(value).all(|service| !models_of(service).is_empty()),
+                "a list of services, as ec2,sts".to_owned(),
+            ),
             Format::OneOf(values) => (values.contains(&value), format!("one of {}", values.join(", "))),
             Format::SomeOf(values) => {
                 (split(value).all(|item| values.contains(&item)), format!("a list of {}", values.join(", ")))
@@ -140,10 +153,11 @@ impl<'a> Values<'a> {
         self.text(name)?.parse().ok()
     }
 
-    /// An action has at most one of these parameters.
+    /// An action has at most one of these parameters. The result includes the time of a recovery.
     pub fn duration_ms(self) -> Option<i64> {
         let names = ["duration", "maxDuration", "startInstancesAfterDuration"];
-        names.into_iter().find_map(|name| parse_duration_ms(self.text(name)?))
+        let recovery_ms = self.text(RECOVERY_DURATION).and_then(parse_duration_ms).unwrap_or(0);
+        names.into_iter().find_map(|name| parse_duration_ms(self.text(name)?)).map(|ms| ms + recovery_ms)
     }
 }
 

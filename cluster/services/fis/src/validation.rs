@@ -1,6 +1,6 @@
 //! Checks a template's definition before it is stored.
 
-use crate::catalog::{self, ActionKind};
+use crate::catalog::{self, ActionKind, SLOW_ZONE_HINT};
 use crate::definition::{Action, Definition, Target};
 use crate::parameters::{self, Values, alarm_name};
 use crate::prelude::*;
@@ -43,14 +43,17 @@ pub fn validate(ctx: &Context, scope: &Scope, definition: &Definition) -> Result
         if !actions.values().any(|action| action.target_name() == Some(name)) {
             return Err(invalid(format!("Invalid target \"{name}\": no action uses it.")));
         }
-        check_target(ctx, scope, target).map_err(|e| invalid(format!("Invalid target \"{name}\": {e}")))?;
+        check_target(ctx, scope, definition, target).map_err(|e| invalid(format!("Invalid target \"{name}\": {e}")))?;
     }
     check_order(actions)
 }
 
 fn check_action(scope: &Scope, definition: &Definition, action: &Action) -> Result<(), String> {
     let id = &action.action_id;
-    let known = catalog::find(id).ok_or_else(|| format!("The action {id} is not supported. See ListActions."))?;
+    let known = catalog::find(id).ok_or_else(|| {
+        let is_slowdown = id.ends_with("-network-latency") || id.ends_with("-network-packet-loss");
+        format!("The action {id} is not supported. {}", if is_slowdown { SLOW_ZONE_HINT } else { "See ListActions." })
+    })?;
     parameters::validate(scope, known.parameters, &action.parameters)?;
     if matches!(known.kind, ActionKind::ApiError(_) | ActionKind::ApiDelay) {
         check_operations(Values(&action.parameters))?;
@@ -69,16 +72,20 @@ fn check_action(scope: &Scope, definition: &Definition, action: &Action) -> Resu
     }
 }
 
+/// Empty if faults can't be injected into the service.
+pub fn models_of(service: &str) -> Vec<&'static Model> {
+    let is_of_service = |model: &&Model| match model.metadata().signing_name() {
+        "monitoring" => service == "cloudwatch",
+        name => service == name && !EXEMPT_SERVICES.contains(&service),
+    };
+    breakwater_models::names().filter_map(breakwater_models::get).filter(is_of_service).collect()
+}
+
 /// A misspelled name would otherwise give an experiment that completes without any effect.
 fn check_operations(parameters: Values<'_>) -> Result<(), String> {
     let service = parameters.text("service").unwrap_or_default();
-    let is_of_service = |model: &&Model| match model.metadata().signing_name() {
-        "monitoring" => service == "cloudwatch",
-        name => service == name,
-    };
-    let models: Vec<&Model> =
-        breakwater_models::names().filter_map(breakwater_models::get).filter(is_of_service).collect();
-    if models.is_empty() || EXEMPT_SERVICES.contains(&service) {
+    let models = models_of(service);
+    if models.is_empty() {
         return Err(format!("Faults can't be injected into the service \"{service}\"."));
     }
     let exists = |pattern: &String| {
@@ -90,7 +97,7 @@ fn check_operations(parameters: Values<'_>) -> Result<(), String> {
     }
 }
 
-fn check_target(ctx: &Context, scope: &Scope, target: &Target) -> Result<(), String> {
+fn check_target(ctx: &Context, scope: &Scope, definition: &Definition, target: &Target) -> Result<(), String> {
     let resource_type = ResourceType::find(&target.resource_type).ok_or("Its resource type is not supported.")?;
     if resource_type.is_infrastructure() && scope.account != ctx.parts.first_account {
         return Err("Only the region's first account can target hosts and zones.".to_owned());
@@ -101,7 +108,8 @@ fn check_target(ctx: &Context, scope: &Scope, target: &Target) -> Result<(), Str
     if !target.arns.is_empty() && is_query {
         return Err("It can't have resourceArns together with resourceTags or filters.".to_owned());
     }
-    if target.arns.is_empty() && !is_query && target.parameters.is_empty() {
+    // AWS's scenario of a power interruption leaves its list of roles empty.
+    if target.selects_nothing() && !(resource_type == ResourceType::Role && definition.skips_empty_targets) {
         return Err("It needs resourceArns, resourceTags, filters or parameters.".to_owned());
     }
     let prefix = resource_type.arn_prefix(scope);

@@ -1,6 +1,7 @@
 //! Commands and runbooks of Systems Manager.
 
 use super::{ActionRun, BEGIN, failed};
+use crate::catalog::SLOW_ZONE_HINT;
 use crate::parameters::parse_document_parameters;
 use crate::prelude::*;
 
@@ -16,6 +17,9 @@ fn document_input(run: &ActionRun<'_>) -> Value {
 }
 
 pub async fn send_command(run: &ActionRun<'_>) -> Result<(), AwsError> {
+    if run.parameters.text("documentArn").is_some_and(|arn| name_in(arn).starts_with("AWSFIS-Run-Network-")) {
+        return Err(failed(format!("The region has no AWSFIS-Run-Network documents. {SLOW_ZONE_HINT}")));
+    }
     let mut input = document_input(run);
     input["InstanceIds"] = run.names().into();
     input["Comment"] = run.experiment.id.as_str().into();

@@ -12,8 +12,11 @@ mod checks;
 mod databases;
 mod documents;
 mod hosts;
+mod impairments;
 mod instances;
 mod stored;
+
+pub use impairments::ImpairmentKind;
 
 use crate::catalog::{self, ActionKind};
 use crate::definition::Target;
@@ -84,6 +87,9 @@ impl<'a> ActionRun<'a> {
             ActionKind::ApiError(_) | ActionKind::ApiDelay | ActionKind::ThrottleTables => {
                 stored::inject_api_fault(self, step).await?;
             }
+            ActionKind::ApiOutage => impairments::begin_api_outage(self, step).await?,
+            ActionKind::Impairment(kind) => impairments::begin(self, kind, step).await?,
+            ActionKind::FailoverClusters => return Err(failed("The region has no DB clusters.".to_owned())),
             ActionKind::HostFault(kind) => return hosts::inject(self, kind).await,
         }
         Ok(true)
@@ -92,7 +98,7 @@ impl<'a> ActionRun<'a> {
     /// `is_due` is whether the action has a duration, and that is over.
     pub async fn is_finished(&self, step: &Step, is_due: bool) -> Result<bool, AwsError> {
         match self.kind {
-            ActionKind::AssertAlarmState | ActionKind::RebootInstances => Ok(true),
+            ActionKind::AssertAlarmState | ActionKind::RebootInstances | ActionKind::FailoverClusters => Ok(true),
             ActionKind::StopInstances if self.parameters.duration_ms().is_some() => Ok(is_due),
             ActionKind::StopInstances | ActionKind::TerminateInstances => instances::have_shut_down(self).await,
             ActionKind::RebootDatabases => Ok(step.may_poll && databases::have_rebooted(self).await?),
@@ -105,6 +111,8 @@ impl<'a> ActionRun<'a> {
             | ActionKind::DisruptSubnets
             | ActionKind::ApiError(_)
             | ActionKind::ApiDelay
+            | ActionKind::ApiOutage
+            | ActionKind::Impairment(_)
             | ActionKind::ThrottleTables => Ok(is_due),
         }
     }
@@ -112,7 +120,7 @@ impl<'a> ActionRun<'a> {
     /// If the action `was_interrupted`, it may not have begun.
     pub async fn undo(&self, step: &mut Step, was_interrupted: bool) -> Result<bool, AwsError> {
         match self.kind {
-            ActionKind::Wait | ActionKind::AssertAlarmState => {}
+            ActionKind::Wait | ActionKind::AssertAlarmState | ActionKind::FailoverClusters => {}
             // These can't be undone, but must not happen after the experiment has stopped.
             ActionKind::RebootInstances | ActionKind::TerminateInstances => drop(self.close_receipt(BEGIN).await?),
             ActionKind::RebootDatabases => {
@@ -129,9 +137,11 @@ impl<'a> ActionRun<'a> {
             | ActionKind::DisruptSubnets
             | ActionKind::ApiError(_)
             | ActionKind::ApiDelay
+            | ActionKind::ApiOutage
             | ActionKind::ThrottleTables => {
                 step.ops.extend(stored::keys(self).into_iter().map(|key| Op::Delete { key }))
             }
+            ActionKind::Impairment(kind) => return impairments::end(self, kind, step).await,
             ActionKind::HostFault(_) => return hosts::end(self).await,
         }
         Ok(true)

@@ -29,12 +29,12 @@ pub fn keys(run: &ActionRun<'_>) -> Vec<Vec<u8>> {
 }
 
 /// Starts the action's time, which the calls before must not use up, and returns its end.
-fn start_clock(run: &ActionRun<'_>, step: &mut Step) -> i64 {
+pub fn start_clock(run: &ActionRun<'_>, step: &mut Step) -> i64 {
     step.now_unix_ms = run.ctx.now_ms();
     step.now_unix_ms + run.parameters.duration_ms().unwrap_or(0)
 }
 
-fn with_tags(resources: &[Resource]) -> Vec<(String, Tags)> {
+pub fn with_tags(resources: &[Resource]) -> Vec<(String, Tags)> {
     resources.iter().map(|resource| (resource.arn.clone(), resource.tags())).collect()
 }
 
@@ -64,11 +64,6 @@ pub async fn inject_api_fault(run: &ActionRun<'_>, step: &mut Step) -> Result<()
     authorization::require(run, Permission { action, event, resources, conditions: &conditions }).await?;
 
     let ends_unix_ms = Some(start_clock(run, step));
-    let entries = run.ctx.platform.api_faults.scan_prefix(api::PREFIX.as_bytes());
-    let others = entries.iter().filter_map(|entry| from_stored::<ApiFault>(&entry.value).ok());
-    if others.filter(|fault| fault.is_active(step.now_unix_ms)).count() >= FAULTS_MAX {
-        return Err(quota_exceeded(format!("The region can have at most {FAULTS_MAX} API faults at a time.")));
-    }
     let (resources, principals) = match run.kind {
         ActionKind::ThrottleTables => (run.arns.to_vec(), Vec::new()),
         _ => (Vec::new(), run.arns.to_vec()),
@@ -86,7 +81,16 @@ pub async fn inject_api_fault(run: &ActionRun<'_>, step: &mut Step) -> Result<()
         ends_unix_ms,
         source: run.experiment.id.clone(),
     };
-    step.ops.push(put(api::key(&fault.id), &fault)?);
+    put_api_fault(run, step, &fault)
+}
+
+pub fn put_api_fault(run: &ActionRun<'_>, step: &mut Step, fault: &ApiFault) -> Result<(), AwsError> {
+    let entries = run.ctx.platform.api_faults.scan_prefix(api::PREFIX.as_bytes());
+    let others = entries.iter().filter_map(|entry| from_stored::<ApiFault>(&entry.value).ok());
+    if others.filter(|fault| fault.is_active(step.now_unix_ms)).count() >= FAULTS_MAX {
+        return Err(quota_exceeded(format!("The region can have at most {FAULTS_MAX} API faults at a time.")));
+    }
+    step.ops.push(put(api::key(&fault.id), fault)?);
     Ok(())
 }
 

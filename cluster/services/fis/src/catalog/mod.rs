@@ -4,8 +4,9 @@ mod operations;
 
 pub use operations::{ACTION, OPERATIONS};
 
-use crate::parameters::{Format, Parameter, optional, required};
-use crate::targets::ResourceType;
+use crate::actions::ImpairmentKind;
+use crate::parameters::{Format, Parameter, RECOVERY_DURATION, optional, required};
+use crate::targets::{ResourceType, ZONE, ZONES};
 use breakwater_faults_contract::api::{DELAY_MS_MAX, ErrorKind};
 use breakwater_faults_contract::hosts::{FaultKind, SLOW_MS_MAX};
 
@@ -24,6 +25,10 @@ pub enum ActionKind {
     ApiError(ErrorKind),
     ApiDelay,
     ThrottleTables,
+    ApiOutage,
+    Impairment(ImpairmentKind),
+    /// The region has no clusters, so its target is always empty. AWS's scenario of a power interruption has it.
+    FailoverClusters,
     /// The delay of `Slow` is a parameter.
     HostFault(FaultKind),
 }
@@ -106,16 +111,59 @@ const THROTTLE: &[Parameter] = &[
     optional("operations", Format::SomeOf(ITEM_OPERATIONS), "The operations. The default is all on items."),
 ];
 
+const CAPACITY_ZONES: Parameter = required(ZONES, Format::Text, "The zones' names or ids, separated by commas.");
+const API_CAPACITY: &[Parameter] = &[DURATION, CAPACITY_ZONES, PERCENTAGE];
+const GROUP_CAPACITY: &[Parameter] = &[
+    DURATION,
+    CAPACITY_ZONES,
+    optional("percentage", Format::Number(100), "The percentage of launches that fail. The default is 100."),
+];
+
+const SCENARIO_ZONE: Parameter = required(ZONE, Format::Text, "The zone's name or id.");
+const POWER_INTERRUPTION: &[Parameter] = &[
+    DURATION,
+    SCENARIO_ZONE,
+    optional(RECOVERY_DURATION, Format::Duration, "How long the I/O of one data volume is paused afterwards."),
+];
+const SLOW_ZONE: &[Parameter] = &[
+    DURATION,
+    SCENARIO_ZONE,
+    optional("delayMilliseconds", Format::NumberOrZero(SLOW_MS_MAX), "The delay of packets. The default is 200."),
+    optional("lossPercent", Format::NumberOrZero(100), "The percentage of packets that are lost. The default is 15."),
+];
+const API_OUTAGE: &[Parameter] = &[
+    DURATION,
+    optional(
+        "services",
+        Format::Services,
+        "The services, separated by commas. The default is all but dynamodb and s3.",
+    ),
+    optional("percentage", Format::Number(100), "The percentage of calls that fail. The default is 100."),
+    optional("hangMilliseconds", Format::NumberOrZero(DELAY_MS_MAX), "How long half of those hang first."),
+];
+const NO_ADDRESSES: &[Parameter] =
+    &[DURATION, required("services", Format::Services, "The services, separated by commas, as dynamodb.")];
+
+/// What replaces the actions of AWS's scenarios of slowdowns.
+pub const SLOW_ZONE_HINT: &str = "The action aws:breakwater:slow-zone delays and drops the packets of a zone.";
+
 const CACHE_ACTION: &str = "aws:elasticache:replicationgroup-interrupt-az-power";
 
 #[rustfmt::skip]
 pub const ACTIONS: &[ActionType] = {
     use ActionKind::*;
     use FaultKind::{Cut, FillDisk, Kill, Pause, Slow};
+    use ImpairmentKind::{NoAddresses, NoCapacity, PausedVolumes, PowerInterruption, SlowZone};
     use ResourceType::*;
     &[
         action("aws:cloudwatch:assert-alarm-state", AssertAlarmState, None, ALARM_STATES,
             "Fails unless the alarms are in one of the states."),
+        action("aws:ebs:pause-volume-io", Impairment(PausedVolumes), Some(Volume), &[DURATION],
+            "Pauses the I/O of volumes."),
+        action("aws:ec2:api-insufficient-instance-capacity-error", Impairment(NoCapacity), Some(Role), API_CAPACITY,
+            "Fails the launches and starts of roles with InsufficientInstanceCapacity."),
+        action("aws:ec2:asg-insufficient-instance-capacity-error", Impairment(NoCapacity), Some(AutoScalingGroup),
+            GROUP_CAPACITY, "Fails the launches of Auto Scaling groups with InsufficientInstanceCapacity."),
         action("aws:ec2:reboot-instances", RebootInstances, Some(Instance), &[], "Reboots instances."),
         action("aws:ec2:stop-instances", StopInstances, Some(Instance), STOP, "Stops instances."),
         action("aws:ec2:terminate-instances", TerminateInstances, Some(Instance), &[], "Terminates instances."),
@@ -130,11 +178,21 @@ pub const ACTIONS: &[ActionType] = {
         action("aws:fis:wait", Wait, None, &[DURATION], "Waits."),
         action("aws:network:disrupt-connectivity", DisruptSubnets, Some(Subnet), DISRUPT,
             "Drops the traffic of subnets."),
+        action("aws:rds:failover-db-cluster", FailoverClusters, Some(DatabaseCluster), &[],
+            "Finds no target, because the region has no DB clusters."),
         action("aws:rds:reboot-db-instances", RebootDatabases, Some(Database), REBOOT,
             "Reboots databases, or fails them over."),
         action("aws:ssm:send-command", SendCommand, Some(Instance), COMMAND, "Runs a command document on instances."),
         action("aws:ssm:start-automation-execution", StartAutomation, None, AUTOMATION, "Runs a runbook."),
 
+        action("aws:breakwater:zone-power-interruption", Impairment(PowerInterruption), None, POWER_INTERRUPTION,
+            "Interrupts the power of the account's instances, databases and caches in a zone."),
+        action("aws:breakwater:slow-zone", Impairment(SlowZone), None, SLOW_ZONE,
+            "Delays and drops the packets of the account's resources in a zone."),
+        action("aws:breakwater:api-outage", ApiOutage, None, API_OUTAGE,
+            "Makes the account's API calls fail or hang, and Auto Scaling's launches too."),
+        action("aws:breakwater:name-without-addresses", Impairment(NoAddresses), None, NO_ADDRESSES,
+            "Takes the addresses from the names of services."),
         action("aws:breakwater:inject-api-delay", ApiDelay, Some(Role), API_DELAY, "Delays the calls of roles."),
         action("aws:breakwater:throttle-tables", ThrottleTables, Some(Table), THROTTLE,
             "Throttles the reads and writes of tables."),

@@ -42,6 +42,10 @@ impl Listing {
         let (service, operation, path, token, id) = match resource_type {
             ResourceType::Instance => ("ec2", "DescribeInstances", "Reservations.Instances", next_token, "InstanceId"),
             ResourceType::Subnet => ("ec2", "DescribeSubnets", "Subnets", next_token, "SubnetId"),
+            ResourceType::Volume => ("ec2", "DescribeVolumes", "Volumes", next_token, "VolumeId"),
+            ResourceType::AutoScalingGroup => {
+                ("autoscaling", "DescribeAutoScalingGroups", "AutoScalingGroups", next_token, "AutoScalingGroupARN")
+            }
             ResourceType::Database => ("rds", "DescribeDBInstances", "DBInstances", marker, "DBInstanceArn"),
             ResourceType::ReplicationGroup => {
                 ("elasticache", "DescribeReplicationGroups", "ReplicationGroups", marker, "ARN")
@@ -51,7 +55,7 @@ impl Listing {
                 let token = ("LastEvaluatedTableName", "ExclusiveStartTableName");
                 ("dynamodb", "ListTables", "TableNames", token, "TableName")
             }
-            ResourceType::Host | ResourceType::Zone => return None,
+            ResourceType::DatabaseCluster | ResourceType::Host | ResourceType::Zone => return None,
         };
         Some(Listing { service, operation, path, token, id })
     }
@@ -74,6 +78,9 @@ pub fn controller_unreachable() -> AwsError {
 
 impl Inventory<'_> {
     pub async fn list(&self, resource_type: ResourceType) -> Result<Vec<Resource>, AwsError> {
+        if resource_type == ResourceType::DatabaseCluster {
+            return Ok(Vec::new());
+        }
         let Some(listing) = Listing::of(resource_type) else { return self.list_infrastructure(resource_type) };
         let (prefix, mut input, mut all) = (resource_type.arn_prefix(self.scope), json!({}), Vec::new());
         loop {

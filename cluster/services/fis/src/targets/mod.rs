@@ -4,7 +4,7 @@ mod inventory;
 mod types;
 
 pub use inventory::{Inventory, Resource, controller_unreachable};
-pub use types::{ResourceType, ZONE};
+pub use types::{ResourceType, ZONE, ZONES};
 
 use crate::definition::Target;
 use crate::parameters::{Values, zone_name};
@@ -57,7 +57,7 @@ fn matches_filter(description: &Value, path: &str, allowed: &[String]) -> bool {
 }
 
 fn matches_parameters(scope: &Scope, parameters: Values<'_>, description: &Value) -> bool {
-    let mut zones = [parameters.list(ZONE), parameters.list(types::ZONES)].concat();
+    let mut zones = [parameters.list(ZONE), parameters.list(ZONES)].concat();
     zones.retain(|zone| zone != "all");
     let paths = ["AvailabilityZone", "NodeGroups.NodeGroupMembers.PreferredAvailabilityZone"];
     let mut own_zones = paths.into_iter().flat_map(|path| values_at(description, path)).filter_map(Value::as_str);
@@ -71,6 +71,9 @@ pub async fn resolve(inventory: &Inventory<'_>, target: &Target) -> Result<Vec<S
         .zip(Selection::parse(&target.selection_mode))
         .ok_or_else(|| invalid("This version doesn't support the target."))?;
     let mut candidates = Vec::new();
+    if target.selects_nothing() {
+        return Ok(Vec::new());
+    }
     if target.arns.is_empty() {
         for mut resource in inventory.list(resource_type).await? {
             if inventory.complete(resource_type, &mut resource).await? {

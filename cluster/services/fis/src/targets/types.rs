@@ -7,7 +7,10 @@ use crate::prelude::*;
 pub enum ResourceType {
     Instance,
     Subnet,
+    Volume,
+    AutoScalingGroup,
     Database,
+    DatabaseCluster,
     ReplicationGroup,
     Role,
     Table,
@@ -24,13 +27,19 @@ const SUBNET_PARAMETERS: &[Parameter] = &[
 ];
 const DATABASE_PARAMETERS: &[Parameter] =
     &[optional(ZONES, Format::Text, "The zones of the primaries, separated by commas, or all.")];
+const CLUSTER_PARAMETERS: &[Parameter] =
+    &[optional("writerAvailabilityZoneIdentifiers", Format::Text, "The zones of the writers, separated by commas.")];
+const VOLUME_PARAMETERS: &[Parameter] = &[optional(ZONE, Format::Text, "The name or id of the volumes' zone.")];
 const CACHE_PARAMETERS: &[Parameter] = &[required(ZONE, Format::Text, "The name or id of the nodes' zone.")];
 
 impl ResourceType {
-    pub const ALL: [ResourceType; 8] = [
+    pub const ALL: [ResourceType; 11] = [
         Self::Instance,
         Self::Subnet,
+        Self::Volume,
+        Self::AutoScalingGroup,
         Self::Database,
+        Self::DatabaseCluster,
         Self::ReplicationGroup,
         Self::Role,
         Self::Table,
@@ -49,6 +58,9 @@ impl ResourceType {
         match self {
             Self::Instance => ("aws:ec2:instance", "Instances", "An EC2 instance."),
             Self::Subnet => ("aws:ec2:subnet", "Subnets", "A subnet of a VPC."),
+            Self::Volume => ("aws:ec2:ebs-volume", "Volumes", "An EBS volume."),
+            Self::AutoScalingGroup => ("aws:ec2:autoscaling-group", "AutoScalingGroups", "An Auto Scaling group."),
+            Self::DatabaseCluster => ("aws:rds:cluster", "Clusters", "A DB cluster. The region has none."),
             Self::Database => ("aws:rds:db", "DBInstances", "An RDS DB instance."),
             Self::ReplicationGroup => {
                 ("aws:elasticache:replicationgroup", "ReplicationGroups", "An ElastiCache replication group.")
@@ -86,7 +98,9 @@ impl ResourceType {
             Self::Subnet => SUBNET_PARAMETERS,
             Self::Database => DATABASE_PARAMETERS,
             Self::ReplicationGroup => CACHE_PARAMETERS,
-            Self::Instance | Self::Role | Self::Table | Self::Host | Self::Zone => &[],
+            Self::DatabaseCluster => CLUSTER_PARAMETERS,
+            Self::Volume => VOLUME_PARAMETERS,
+            Self::Instance | Self::AutoScalingGroup | Self::Role | Self::Table | Self::Host | Self::Zone => &[],
         }
     }
 
@@ -96,7 +110,10 @@ impl ResourceType {
             Self::Role => return format!("arn:aws:iam::{}:role/", scope.account),
             Self::Instance => ("ec2", "instance/"),
             Self::Subnet => ("ec2", "subnet/"),
+            Self::Volume => ("ec2", "volume/"),
+            Self::AutoScalingGroup => ("autoscaling", "autoScalingGroup:"),
             Self::Database => ("rds", "db:"),
+            Self::DatabaseCluster => ("rds", "cluster:"),
             Self::ReplicationGroup => ("elasticache", "replicationgroup:"),
             Self::Table => ("dynamodb", "table/"),
             Self::Host => ("breakwater", "host/"),
