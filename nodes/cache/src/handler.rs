@@ -1,7 +1,7 @@
 //! Handles requests from control nodes and from the hosts of other members.
 
 use crate::error::CacheError;
-use crate::member::Key;
+use crate::member::{Key, step_down};
 use crate::node::{ActivePrimary, Host};
 use crate::redis::{Session, number};
 use breakwater_cache_contract::servers::{NodeRequest, NodeResponse};
@@ -17,11 +17,14 @@ pub struct EnginesHandler(pub Arc<Host>);
 impl EnginesHandler {
     /// Fences a primary of this generation or an earlier one, and returns its replication offset.
     async fn step_down(&self, key: &Key, generation: u64) -> NodeResponse {
+        if let Some(relay) = self.0.relays.lock().get(key).and_then(std::sync::Weak::upgrade) {
+            relay.step_down(generation);
+        }
         let primary: Option<ActivePrimary> = self.0.primaries.lock().get(key).cloned();
         let Some(primary) = primary.filter(|primary| primary.generation <= generation) else {
             return NodeResponse::SteppedDown { offset: 0 };
         };
-        primary.fence.close();
+        step_down(&self.0, key, &primary).await;
         let info = async {
             let (_, record) = self.0.caches.get(&key.0)?.ok_or(CacheError::CacheNotFound)?;
             Session::open(&primary.folder, &record.secret).await?.info("replication").await

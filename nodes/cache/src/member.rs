@@ -7,11 +7,15 @@
 //!   instead.
 
 mod configuring;
+mod lag;
 mod persistence;
 mod primary;
+mod rehearsal;
 mod replica;
 mod resharding;
 mod sharding;
+
+pub use rehearsal::step_down;
 
 use crate::error::CacheError;
 use crate::lease::PrimaryLease;
@@ -21,10 +25,11 @@ use crate::proxy::{Fence, LeaseFile, Proxy};
 use crate::redis::{self, Session};
 use crate::sealed_dump::DumpCipher;
 use crate::server::{LEASE_FILE, Server};
-use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User};
+use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User, problem};
 use breakwater_net::Listener;
 use breakwater_supervisor::{Retry, Timeout};
 use configuring::Certificate;
+use lag::Lagging;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
@@ -90,6 +95,9 @@ struct Member {
     cipher: Option<DumpCipher>,
     /// With encryption at rest, the file in memory that is the server's standard input.
     memory_dump: Option<fs::File>,
+    lagging: Lagging,
+    /// Since when a power interruption has waited for the endpoint to go silent.
+    without_power_since: Option<Instant>,
 }
 
 impl Drop for Member {
@@ -122,6 +130,8 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         last_cluster_check: None,
         cipher: None,
         memory_dump: None,
+        lagging: Lagging::default(),
+        without_power_since: None,
         host,
         key,
     };
@@ -189,6 +199,7 @@ impl Member {
         if self.host.has_outage(&record) {
             return self.power_off(revision, &record).await;
         }
+        self.without_power_since = None;
         if self.server.is_some() && member.restarts != self.restarts {
             tracing::info!(cache = self.key.0, member = self.key.1, "restarting server on request");
             self.kill().await;
@@ -200,11 +211,16 @@ impl Member {
             Engine::Redis if record.group.primary == self.key.1 => self.reconcile_primary(revision, &record).await?,
             Engine::Redis => self.reconcile_replica(&record).await?,
         }
+        self.reconcile_relay(&record).await?;
         Ok(true)
     }
 
     /// Kills the server, which loses its data, and keeps it stopped.
     async fn power_off(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, CacheError> {
+        if self.awaits_silence(record) {
+            return Err(CacheError::NotReady(problem::NO_POWER));
+        }
+        self.drop_relay();
         if self.server.is_some() {
             self.kill().await;
         }
@@ -212,7 +228,7 @@ impl Member {
         if record.group.primary == self.key.1 && self.has_copy_elsewhere(record).await {
             self.may_start(revision, record).await?;
         }
-        Err(CacheError::NotReady("an experiment has interrupted its power"))
+        Err(CacheError::NotReady(problem::NO_POWER))
     }
 
     /// Starts listening for clients. The proxy runs for the member's whole lifetime.
@@ -289,6 +305,7 @@ impl Member {
         self.host.granted_leases.revoke(&self.key);
         (self.server, self.session, self.lease, self.applied) = (None, None, None, None);
         self.memory_dump = None;
+        self.lagging.reset();
         self.rejected.clear();
         self.failures = 0;
         self.role = Role::Unassigned;
@@ -300,6 +317,7 @@ impl Member {
     }
 
     async fn kill(&mut self) {
+        self.flush_relay();
         let server = self.server.take();
         self.reset();
         if let Some(server) = server {
@@ -324,6 +342,7 @@ impl Member {
 
     /// Shuts the member down gracefully when this node stops. The data survives on another member, or on disk.
     async fn stop(&mut self) {
+        self.flush_relay();
         let generation = match &self.role {
             Role::Unassigned => return self.kill().await,
             Role::Primary { generation, fence } => {

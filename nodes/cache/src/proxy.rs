@@ -41,7 +41,10 @@ pub fn now_ms() -> u64 {
 /// The write fence of a server in one generation. It is open until its lease expires or it is closed. Closing is final.
 pub struct Fence {
     until_ms: AtomicU64,
+    /// Unless it is zero, this is the deadline, whatever a renewal sets.
+    pinned_ms: AtomicU64,
     is_closed: AtomicBool,
+    is_abandoned: AtomicBool,
     closed: watch::Sender<bool>,
     /// The file from which the server reads the deadline.
     lease_file: OnceLock<Weak<LeaseFile>>,
@@ -69,7 +72,7 @@ impl LeaseFile {
     }
 
     fn write(&self, fence: &Fence) {
-        let until_ms = if fence.is_closed() { 0 } else { fence.until_ms.load(Ordering::SeqCst) };
+        let until_ms = if fence.is_closed() { 0 } else { fence.deadline_ms() };
         if let Err(e) = self.lease.extend(until_ms) {
             tracing::error!(error = %e, "failed to write lease file, clients will be disconnected when the lease expires");
         }
@@ -80,7 +83,9 @@ impl Fence {
     pub fn open() -> Arc<Fence> {
         Arc::new(Fence {
             until_ms: AtomicU64::new(u64::MAX),
+            pinned_ms: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
+            is_abandoned: AtomicBool::new(false),
             closed: watch::Sender::new(false),
             lease_file: OnceLock::new(),
         })
@@ -99,6 +104,29 @@ impl Fence {
         self.publish();
     }
 
+    /// Makes the fence independent of its lease. The server must not execute writes any more.
+    pub fn pin_deadline(&self, ms: u64) {
+        self.pinned_ms.store(ms, Ordering::SeqCst);
+        self.publish();
+    }
+
+    pub fn is_pinned(&self) -> bool {
+        self.pinned_ms.load(Ordering::SeqCst) != 0
+    }
+
+    fn deadline_ms(&self) -> u64 {
+        match self.pinned_ms.load(Ordering::SeqCst) {
+            0 => self.until_ms.load(Ordering::SeqCst),
+            pinned_ms => pinned_ms,
+        }
+    }
+
+    /// Closes the fence of a server that is about to be killed, without shutting down connections that the edge holds too.
+    pub fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::SeqCst);
+        self.close();
+    }
+
     /// Closes the fence permanently, and with it its connections.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
@@ -111,7 +139,7 @@ impl Fence {
     }
 
     pub fn is_open(&self) -> bool {
-        !self.is_closed.load(Ordering::SeqCst) && now_ms() < self.until_ms.load(Ordering::SeqCst)
+        !self.is_closed.load(Ordering::SeqCst) && now_ms() < self.deadline_ms()
     }
 
     pub async fn closed(&self) {
@@ -222,7 +250,7 @@ impl Proxy {
         };
         tokio::select! {
             () = sent.closed() => {}
-            () = fence.closed() => sent.close(),
+            () = fence.closed() => if !fence.is_abandoned.load(Ordering::SeqCst) { sent.close() },
             () = cuts().cut_off(source.ip()) => sent.close(),
         }
         None
@@ -295,6 +323,8 @@ pub async fn copy_both(client: impl AsyncRead + AsyncWrite, server: impl AsyncRe
     let (from_client, to_client) = tokio::io::split(client);
     let (from_server, to_server) = tokio::io::split(server);
     tokio::select! {
+        // An abandoned connection must not be shut down at the end of its server's stream.
+        biased;
         () = fence.closed() => {}
         _ = async { tokio::try_join!(copy(from_client, to_server, fence), copy(from_server, to_client, fence)) } => {}
     }
@@ -339,6 +369,17 @@ mod tests {
         second.close();
         assert_eq!(deadline(), 0);
         std::fs::remove_file(&file).unwrap();
+    }
+
+    #[test]
+    fn a_late_renewal_changes_no_pinned_deadline() {
+        let fence = Fence::open();
+        fence.pin_deadline(now_ms());
+        fence.allow_until(u64::MAX);
+        assert!(!fence.is_open());
+        fence.pin_deadline(u64::MAX);
+        fence.allow_until(now_ms());
+        assert!(fence.is_open());
     }
 
     #[tokio::test]

@@ -50,6 +50,8 @@ impl Health {
     /// Adds the routes to databases, caches and DNS names, for the edge.
     pub fn describe_routes(&self, status: &mut Value) {
         let Some((platform, endpoints @ (rds, dax, caches, names))) = self.services.get() else { return };
+        // The routes are at least as new as these switches.
+        status["switches"] = json!(platform.rehearsals.switches());
         let mut routes = rds.hosts.routes(&rds.addresses);
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));

@@ -130,6 +130,10 @@ pub fn main() -> ExitCode {
             let open_max = ports.database_connections_max.min(open_files / 4 * 3 / FILES_PER_CONNECTION);
             let stopping = stopping.clone();
             let (names, routes) = tokio::sync::watch::channel(Default::default());
+            let (switches, applied) = tokio::sync::watch::channel(None);
+            pages.action(breakwater_rehearsal::LIST_PATH, move |_| {
+                std::future::ready(applied.borrow().clone().ok_or_else(|| "the edge has no routes".to_owned()))
+            });
             tokio::spawn(
                 Databases {
                     address,
@@ -137,6 +141,7 @@ pub fn main() -> ExitCode {
                     status_port: common.metrics_port,
                     open_max,
                     names,
+                    switches,
                     stopping,
                 }
                 .run(),

@@ -149,6 +149,8 @@ pub struct CacheRecord {
     pub data_key: Option<WrappedKey>,
     /// The key of `seed`, if that is encrypted.
     pub seed_key: Option<WrappedKey>,
+    /// The generation that `requested_primary` ends with a planned change of roles. Set only in rehearsal mode.
+    pub role_change: Option<u64>,
 }
 
 impl CacheRecord {
@@ -270,6 +272,8 @@ pub mod problem {
     pub const PARAMETERS: &str = "the server rejects its parameters: ";
     /// The server runs, but doesn't respond to its cache-node.
     pub const UNRESPONSIVE: &str = "the server doesn't respond: ";
+    /// The server is stopped, or about to be.
+    pub const NO_POWER: &str = "an experiment has interrupted its power";
     /// A replica has no connection to its primary.
     pub const NOT_REPLICATING: &str = "the server has no connection to its primary";
 }

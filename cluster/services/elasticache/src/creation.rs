@@ -286,6 +286,7 @@ impl CreateOptions {
             desired_slots: None,
             data_key: None,
             seed_key: None,
+            role_change: None,
         };
         if let Some(rules) = admission::rules(call).await? {
             let shards = ctx.create_shards(&config, &servers, &new.shards, &[]).await?;

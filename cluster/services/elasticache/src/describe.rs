@@ -187,8 +187,7 @@ impl ShardView<'_> {
             });
             if slots.is_none() {
                 description["ReadEndpoint"] = self.endpoint(member.n.into());
-                description["CurrentRole"] =
-                    if member.n == self.primary() { "primary" } else { "replica" }.into();
+                description["CurrentRole"] = if member.n == self.primary() { "primary" } else { "replica" }.into();
             }
             // The API has no status for a member, so the role reports that it is down.
             if self.member_status(member) == UNAVAILABLE {

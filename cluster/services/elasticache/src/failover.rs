@@ -46,7 +46,9 @@ impl ResourceOperation for TestFailover {
                     format!("No replica of {name} is in sync. Retry the request later."),
                 )
             })?;
+            ctx.prepare_failover(&servers.record).await?;
             servers.record.requested_primary = Some(standby);
+            servers.record.role_change = None;
             ctx.group_change(call, &config, &shards)
         })
         .await

@@ -11,6 +11,7 @@ use breakwater_cache_contract::shards::Shard;
 use breakwater_failover::{HostReports, ServerState};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_stored};
+use breakwater_outages::Endpoints;
 use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_supervisor::Peers;
@@ -49,13 +50,14 @@ pub struct Hosts {
     pub peers: Peers,
     /// A mirror of [`CACHES`].
     pub caches: Arc<Mirror>,
+    pub endpoints: Endpoints,
     reports: Mutex<HostReports<NodeName, HostReport>>,
     health: Mutex<Health>,
 }
 
 impl Hosts {
-    pub fn new(region: Region, peers: Peers, caches: Arc<Mirror>) -> Self {
-        Hosts { region, peers, caches, reports: Mutex::default(), health: Mutex::default() }
+    pub fn new(region: Region, peers: Peers, caches: Arc<Mirror>, endpoints: Endpoints) -> Self {
+        Hosts { region, peers, caches, endpoints, reports: Mutex::default(), health: Mutex::default() }
     }
 
     fn nodes(&self) -> Vec<NodeRecord> {
@@ -246,9 +248,11 @@ impl Hosts {
             first[0]["account"] = json!(scope_of(&record.owner).map(|scope| scope.account));
             (first[0]["primary"], first[0]["standby"]) =
                 (json!(host(primary.map(|member| member.n))), json!(host(record.group.standby)));
+            self.add_faults(record, &mut first);
             let mut routes = first;
             routes.extend(route(READERS, reader.and_then(to), 1));
             routes.extend(record.members.iter().flat_map(|member| route(member.n.into(), to(member), 1)));
+            self.endpoints.add_slow_hosts(&mut routes, &record.owner);
             routes
         });
         routes.collect()

@@ -274,6 +274,9 @@ impl ResourceOperation for ModifyReplicationGroup {
                 let desired = members.iter().find(|m| servers.record.member_name(m.n) == identifier.to_lowercase());
                 let desired = desired.ok_or_else(|| (CLUSTER.not_found)(identifier))?.n;
                 servers.record.requested_primary = Some(desired).filter(|n| *n != servers.record.group.primary);
+                if servers.record.requested_primary.is_some() && ctx.prepare_failover(&servers.record).await? {
+                    servers.record.role_change = Some(servers.record.group.generation);
+                }
             }
             // The user group changes first, because a token may replace it.
             let (unchanged, group) = request.change_users(ctx, call, record, &mut servers.record).await?;

@@ -7,6 +7,7 @@ use crate::tasks::{
 use crate::{Context, Hosts, SERVICE};
 use breakwater_cache_contract::copies::COPIES;
 use breakwater_cache_contract::servers::{CACHES, Published};
+use breakwater_outages::{Endpoints, Service};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{Keys, ServiceKeys};
 use breakwater_supervisor::Peers;
@@ -16,10 +17,18 @@ use std::sync::Arc;
 /// Also returns the handler for calls of cache-nodes.
 pub fn start(platform: &Platform, published: Published, keys: Arc<Keys>) -> (Arc<Context>, Arc<dyn Handler>) {
     let peers = Peers { transport: platform.transport.clone(), nodes: platform.nodes.clone() };
+    let endpoints = Endpoints {
+        service: Service::ElastiCache,
+        meta: platform.meta.clone(),
+        clock: platform.clock.clone(),
+        rehearsals: platform.rehearsals.clone(),
+        delays: platform.delays.clone(),
+        nodes: platform.nodes.clone(),
+    };
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
         clock: platform.clock.clone(),
-        hosts: Arc::new(Hosts::new(platform.region.clone(), peers, platform.mirror(CACHES))),
+        hosts: Arc::new(Hosts::new(platform.region.clone(), peers, platform.mirror(CACHES), endpoints)),
         published,
         blobs: platform.blobs.clone(),
         formats: platform.formats.clone(),
@@ -27,6 +36,7 @@ pub fn start(platform: &Platform, published: Published, keys: Arc<Keys>) -> (Arc
         keys: ServiceKeys::new(platform, keys, "elasticache.amazonaws.com"),
     });
     platform.tasks.spawn(Reconcile(context.clone()));
+    crate::lags::log_lags(platform, context.hosts.clone());
     platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.tasks.spawn(AutomatedSnapshots(context.clone()));
     platform.tasks.spawn(CollectCopies(context.clone()));

@@ -5,6 +5,7 @@ use crate::api::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_outages::Endpoints;
 use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report};
@@ -26,6 +27,7 @@ pub struct Hosts {
     pub nodes: Arc<Mirror>,
     /// A mirror of [`PREFIX`].
     pub databases: Arc<Mirror>,
+    pub endpoints: Endpoints,
 }
 
 /// A host's response to a poll.
@@ -199,7 +201,7 @@ impl Hosts {
                    "instance": instance, "primary": group.primary, "standby": group.standby});
             let own = endpoints.chosen(&record);
             let own = own.map(|at| json!({"at": at.ip(), "port": at.port(), "to": to, "generation": generation}));
-            std::iter::once(shared).chain(own)
+            self.with_faults(&record, std::iter::once(shared).chain(own).collect())
         };
         records.filter(|record| !record.is_deleted).flat_map(route).collect()
     }

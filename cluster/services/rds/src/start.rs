@@ -9,6 +9,7 @@ use crate::tasks::{
 };
 use crate::tokens::TokenVerifier;
 use crate::{Addresses, Context, SERVICE};
+use breakwater_outages::{Endpoints, Service};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
@@ -27,7 +28,15 @@ pub fn start(
 ) -> (Arc<Context>, Arc<dyn Handler>) {
     let (meta, clock, blobs) = (platform.meta.clone(), platform.clock.clone(), platform.blobs.clone());
     let (transport, nodes) = (platform.transport.clone(), platform.nodes.clone());
-    let hosts = Arc::new(Hosts { transport, nodes, databases: platform.mirror(PREFIX) });
+    let endpoints = Endpoints {
+        service: Service::Rds,
+        meta: platform.meta.clone(),
+        clock: platform.clock.clone(),
+        rehearsals: platform.rehearsals.clone(),
+        delays: platform.delays.clone(),
+        nodes: platform.nodes.clone(),
+    };
+    let hosts = Arc::new(Hosts { transport, nodes, endpoints, databases: platform.mirror(PREFIX) });
     let tokens = TokenVerifier {
         verifier: Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), clock.clone()),
         authorizer: platform.authorizer.clone(),
@@ -53,6 +62,7 @@ pub fn start(
     let handler = Arc::new(NodeHandler { ctx: context.clone(), tokens });
     context.secrets.databases.get_or_init(|| Arc::new(Credentials(context.clone())));
     platform.tasks.spawn(Failover(context.clone()));
+    crate::lags::log_lags(platform, context.hosts.clone());
     platform.tasks.spawn(Orphans(context.clone()));
     platform.tasks.spawn(KeyAccess(context.clone()));
     platform.tasks.spawn(Maintenance(context.clone()));

@@ -79,7 +79,12 @@ impl Member {
         let fence = Fence::open();
         self.lease = None;
         self.role = Role::Primary { generation, fence: fence.clone() };
-        let primary = ActivePrimary { generation, fence: fence.clone(), folder: self.folder.clone() };
+        let primary = ActivePrimary {
+            generation,
+            fence: fence.clone(),
+            folder: self.folder.clone(),
+            keeps_connections: Default::default(),
+        };
         self.host.primaries.lock().insert(self.key.clone(), primary);
         self.set_fence(Some(fence));
     }

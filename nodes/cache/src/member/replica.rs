@@ -10,7 +10,9 @@ use breakwater_cache_contract::shards::server_id;
 impl Member {
     pub(super) async fn reconcile_replica(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let (generation, primary) = (record.group.generation, record.group.primary);
-        if let Role::Primary { fence, .. } = &self.role {
+        if matches!(self.role, Role::Primary { .. }) && self.steps_down_in_place().await {
+            self.lease = None;
+        } else if let Role::Primary { fence, .. } = &self.role {
             // Another member is the primary or about to be, so this one is fenced immediately.
             fence.close();
             self.lease = None;
@@ -34,6 +36,8 @@ impl Member {
                 Some(shard) if self.replicate_in_cluster(&server_id(shard, primary)).await? => {}
                 Some(_) => return Ok(()),
             }
+            self.resume_connections(record).await?;
+            self.lagging.uses_relay = false;
             self.role = Role::Replica { generation, primary, is_synced: false };
             self.host.granted_leases.offer(&self.key, generation);
         }
@@ -46,7 +50,7 @@ impl Member {
         }
         let is_synced = matches!(self.role, Role::Replica { is_synced: true, .. });
         let has_fence = self.proxy.as_ref().is_some_and(|(proxy, _)| proxy.fence.borrow().is_some());
-        if is_synced != has_fence {
+        if is_synced != has_fence && !self.has_kept_connections() {
             self.set_fence(is_synced.then(Fence::open));
         }
         let reaches_primary = is_linked && self.host.granted_leases.is_active(&self.key);
@@ -68,6 +72,6 @@ impl Member {
                 },
             }
         });
-        Ok(())
+        self.choose_source(record, address, is_linked).await
     }
 }

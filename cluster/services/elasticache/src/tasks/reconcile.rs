@@ -4,9 +4,10 @@
 use super::report_events::{EventReporter, event_op};
 use super::{delete_servers, read, read_shards, write};
 use crate::health::Fault;
+use crate::outages::previous_primary;
 use crate::prelude::*;
 use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
-use breakwater_cache_contract::servers::CACHES;
+use breakwater_cache_contract::servers::{self, CACHES};
 use breakwater_failover::{Decision, DecisionDebouncer, decide};
 use breakwater_resources::{Pass, Task, TaskError};
 use std::time::Duration;
@@ -36,6 +37,9 @@ impl Task for Reconcile {
     async fn run_once(&self, pass: &Pass, state: &mut LeaderState) -> Result<(), TaskError> {
         let ctx = &*self.0;
         let entries = ctx.hosts.caches.scan_prefix(CACHES);
+        if pass.leadership().is_leader() {
+            ctx.hosts.endpoints.collect_garbage(&|id| ctx.hosts.caches.get(&servers::key(id)).is_some()).await?;
+        }
         if entries.is_empty() {
             pass.run_again_in(IDLE_INTERVAL);
             return Ok(());
@@ -63,7 +67,15 @@ async fn reconcile(ctx: &Context, state: &mut LeaderState, servers: Versioned<Ca
     if record.shard.as_ref().is_some_and(|shard| shard.slots.is_empty()) && record.desired_slots == Some(vec![]) {
         return remove_shard(ctx, &servers).await;
     }
-    state.events.report_changes(ctx, record).await?;
+    match previous_primary(record, ctx.reconcile_outage(record).await?.as_ref()) {
+        None => state.events.report_changes(ctx, record).await?,
+        // In rehearsal mode, the failover completes when its outage ends.
+        Some(primary) => {
+            let mut published = record.clone();
+            published.group.primary = primary;
+            state.events.report_changes(ctx, &published).await?;
+        }
+    }
     state.events.report_faults(ctx, record).await?;
     // While the final snapshot is pending, a failover may be needed before it can be created.
     if cancel_failover(ctx, &servers).await? || finish_deletion(ctx, &servers).await? {
@@ -105,7 +117,9 @@ async fn cancel_failover(ctx: &Context, servers: &Versioned<CacheRecord>) -> Res
     }
     let message =
         format!("Failover to replica node {} cancelled: the node is down or removed", record.member_name(target));
-    replace(ctx, servers, &CacheRecord { requested_primary: None, ..record.clone() }, &message).await.map(|()| true)
+    replace(ctx, servers, &CacheRecord { requested_primary: None, role_change: None, ..record.clone() }, &message)
+        .await
+        .map(|()| true)
 }
 
 /// Deletes a cache once its final snapshot is complete, and cancels the deletion if the snapshot has failed. Returns

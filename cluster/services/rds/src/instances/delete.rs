@@ -59,7 +59,7 @@ impl ResourceOperation for DeleteDBInstance {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
             let stored = ctx.instance(call, &request.name).await?;
-            let (status, Instance { mut instance, database }) = (stored.status(), stored);
+            let (status, Instance { mut instance, database, .. }) = (stored.status(), stored);
             request.check(&instance.record)?;
             let name = instance.record.name.clone();
             // A second request may abandon a final snapshot that waits for a server which is down.
@@ -74,7 +74,7 @@ impl ResourceOperation for DeleteDBInstance {
             let (mut compares, mut ops) = (vec![], vec![]);
             // Its read replicas are promoted.
             for replica in ctx.instances(call).await?.iter().filter(|other| other.is_replica_of(&name)) {
-                let Instance { mut instance, database } = ctx.instance(call, &replica.name).await?;
+                let Instance { mut instance, database, .. } = ctx.instance(call, &replica.name).await?;
                 let Some(mut database) = database else { continue };
                 ctx.fail_over_if_down(&mut database.record).await;
                 promote(&mut instance.record, &mut database.record);

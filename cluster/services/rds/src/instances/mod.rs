@@ -194,13 +194,18 @@ pub fn status(instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> &
 pub struct Instance {
     pub instance: Versioned<InstanceRecord>,
     pub database: Option<Versioned<DatabaseRecord>>,
+    /// In rehearsal mode, the API still reports a failover or a reboot.
+    is_in_outage: bool,
 }
 
 type BothRecords = (Versioned<InstanceRecord>, Versioned<DatabaseRecord>);
 
 impl Instance {
     pub fn status(&self) -> &'static str {
-        status(&self.instance.record, self.database.as_ref().map(|stored| &stored.record))
+        match status(&self.instance.record, self.database.as_ref().map(|stored| &stored.record)) {
+            "available" if self.is_in_outage => "rebooting",
+            status => status,
+        }
     }
 
     /// Fails unless the status is `available`. A change of the class is no obstacle, except during its failover.
@@ -210,7 +215,7 @@ impl Instance {
             self::status(&instance.record, Some(&DatabaseRecord { resize: None, ..database.clone() })) == "available"
         };
         match self.database {
-            Some(database) if is_available(&database.record) => Ok((instance, database)),
+            Some(database) if is_available(&database.record) && !self.is_in_outage => Ok((instance, database)),
             _ => {
                 let name = &instance.record.name;
                 Err(invalid_state(format!("Instance {name} is not in available state: it is {status}.")))
@@ -229,7 +234,7 @@ impl Instance {
             Some(database) if needs_repair(&database.record) && !self.instance.record.is_deleted => {
                 Ok((self.instance, database))
             }
-            database => Instance { instance: self.instance, database }.available(),
+            database => Instance { database, ..self }.available(),
         }
     }
 }
@@ -238,8 +243,12 @@ impl Context {
     #[boxed]
     pub async fn instance(&self, call: &Call, name: &str) -> Result<Instance, AwsError> {
         let instance = self.get::<InstanceRecord>(call, name).await?;
-        let database = self.store().find(call, key(&instance.record.id)).await?;
-        Ok(Instance { instance, database })
+        let database = self.store().find::<DatabaseRecord>(call, key(&instance.record.id)).await?;
+        let is_in_outage = match &database {
+            Some(database) => self.is_in_outage(&database.record).await?,
+            None => false,
+        };
+        Ok(Instance { instance, database, is_in_outage })
     }
 
     /// Returns the instances of the caller's account.

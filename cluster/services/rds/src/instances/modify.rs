@@ -235,7 +235,7 @@ impl ResourceOperation for ModifyDBInstance {
             match ctx.instance(call, &request.name).await?.repairable() {
                 Ok(records) => plan(ctx, call, &request, records).await,
                 Err(error) if admission::rules(call).await?.is_some() => {
-                    let Instance { instance, database } = ctx.instance(call, &request.name).await?;
+                    let Instance { instance, database, .. } = ctx.instance(call, &request.name).await?;
                     let Some(database) = database else { return Err(error) };
                     Err(refusal_or(plan(ctx, call, &request, (instance, database)).await, error))
                 }

@@ -35,6 +35,7 @@ impl ResourceOperation for RebootDBInstance {
             if std::mem::take(&mut instance.record.has_pending_parameters) {
                 database.record.settings = ctx.settings_of(call, &instance.record).await?;
             }
+            ctx.prepare_outage(&database.record).await?;
             match request.force_failover {
                 true if database.record.nodes.len() < 2 => {
                     let message = "Cannot specify ForceFailover when the instance is not configured for MultiAZ.";

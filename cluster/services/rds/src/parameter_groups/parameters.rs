@@ -65,7 +65,7 @@ async fn update(
         }
         let (group, mut compares, mut ops) = (&stored.record, vec![stored.unchanged()], vec![stored.put()?]);
         for member in ctx.instances(call).await?.iter().filter(|instance| instance.parameter_group == group.name) {
-            let Instance { mut instance, database } = ctx.instance(call, &member.name).await?;
+            let Instance { mut instance, database, .. } = ctx.instance(call, &member.name).await?;
             let Some(mut database) = database else { continue };
             // During a change of the class, it may be the standby that doesn't start.
             let is_resizing = database.record.resize.is_some();

@@ -6,10 +6,13 @@ use crate::events::{self, event_ops};
 use crate::health::{FaultDebouncer, Server, observe};
 use crate::hosts::Host;
 use crate::instances::owner_of;
+use crate::outages::{self, Observed};
 use crate::prelude::*;
 use breakwater_failover::{Decision, DecisionDebouncer, Group, HostReports, ServerState, decide};
+use breakwater_meta::records::from_stored;
+use breakwater_outages::{EndpointRecord, HostState};
 use breakwater_resources::{Pass, Task, TaskError};
-use breakwater_sql_contract::{BackupRecord, BackupState, FaultKind, PREFIX, Role, backup_key, number_key};
+use breakwater_sql_contract::{BackupRecord, BackupState, FaultKind, PREFIX, Role, backup_key, key, number_key};
 use breakwater_types::NodeName;
 use breakwater_types::formats::RECOVERY;
 
@@ -42,6 +45,8 @@ struct History {
     /// The record up to which events have been published.
     previous: Option<DatabaseRecord>,
     promoting_since: Option<Instant>,
+    /// In rehearsal mode, `previous` shows a promotion that has already finished.
+    is_promotion_over: bool,
 }
 
 impl Reports {
@@ -85,6 +90,11 @@ impl Task for Failover {
         let ctx = &*self.0;
         // The records are read before the poll, so that no report is older than the record that it is compared with.
         let entries = ctx.hosts.databases.scan_prefix(PREFIX);
+        let should_run = |id: &str| {
+            let entry = ctx.hosts.databases.get(&key(id));
+            entry.is_some_and(|entry| from_stored(&entry.value).is_ok_and(|record| outages::should_run(&record)))
+        };
+        ctx.hosts.endpoints.collect_garbage(&should_run).await?;
         if entries.is_empty() {
             *state = Observations::default();
             pass.run_again_in(IDLE_INTERVAL);
@@ -111,7 +121,14 @@ async fn reconcile(
     mut database: Versioned<DatabaseRecord>,
 ) -> Result<(), TaskError> {
     let record = &mut database.record;
-    publish_events(ctx, history, record).await?;
+    let endpoint = reconcile_outage(ctx, reports, record).await?;
+    let delayed = outages::for_events(record, endpoint.as_ref(), history.previous.as_ref());
+    // A second failover during an outage must not look like the cancellation of the first.
+    if let Some(previous) = history.previous.as_mut().filter(|_| history.is_promotion_over) {
+        previous.group.is_promoting &= previous.group.generation == record.group.generation;
+    }
+    publish_events(ctx, history, &delayed).await?;
+    history.is_promotion_over = !record.group.is_promoting;
     if record.is_deleted {
         return if reports.is_removed(record) { delete_records(ctx, &database).await } else { Ok(()) };
     }
@@ -136,6 +153,32 @@ async fn reconcile(
         tracing::info!(database = id, generation = group.generation, primary = %group.primary, fault, "{change}");
     }
     Ok(())
+}
+
+async fn reconcile_outage(
+    ctx: &Context,
+    reports: &Reports,
+    record: &DatabaseRecord,
+) -> Result<Option<EndpointRecord>, TaskError> {
+    if !ctx.hosts.endpoints.is_on_anywhere() {
+        return Ok(None);
+    }
+    let host_state = |node: &NodeName| match reports.server(node, &record.id) {
+        None => HostState::Unknown,
+        Some(Server::Unreachable) => HostState::Lost,
+        Some(Server::Reported(_)) => HostState::Alive,
+    };
+    let state = |node| reports.server_state(Instant::now(), node, record);
+    let group = &record.group;
+    let is_down = record.fault.as_ref().is_some_and(|fault| matches!(fault.kind, FaultKind::Down | FaultKind::Failed));
+    let observed = Observed {
+        is_primary_running: state(&group.primary) == Some(ServerState::Primary),
+        is_primary_lost: is_down
+            && host_state(&group.primary) == HostState::Lost
+            && group.standby.as_ref().and_then(state) != Some(ServerState::Replica { reaches_primary: true }),
+        host_state: &host_state,
+    };
+    Ok(ctx.reconcile_outage(record, &observed).await?)
 }
 
 /// Publishes the events for the changes to a database since the previous poll.
