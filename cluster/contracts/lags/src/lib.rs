@@ -105,7 +105,7 @@ mod tests {
     use breakwater_rehearsal::Rehearsal;
 
     fn account(digit: char) -> AccountId {
-        AccountId::new(&digit.to_string().repeat(12)).unwrap()
+        AccountId::new(digit.to_string().repeat(12)).unwrap()
     }
 
     fn rehearsals(behaviour: Behaviour, scale: f64) -> Rehearsals {
