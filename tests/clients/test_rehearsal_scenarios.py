@@ -100,7 +100,8 @@ def test_a_power_interruption_stops_the_instances_of_one_account(rehearsal_modul
     assert any(text.startswith("end of zone-power-interruption az-b") for text in timeline(account))
 
 
-def test_a_power_interruption_fails_over_a_database_and_a_cache(rehearsal_account):
+@pytest.mark.parametrize("is_rehearsed", [False, pytest.param(True, marks=long_only)])
+def test_a_power_interruption_fails_over_a_database_and_a_cache(rehearsal_account, is_rehearsed):
     rds, elasticache = rehearsal_account.client("rds"), rehearsal_account.client("elasticache")
     database = databases.create(rds, MultiAZ=True)
     zones = databases.has_standby(rds, database)
@@ -121,12 +122,16 @@ def test_a_power_interruption_fails_over_a_database_and_a_cache(rehearsal_accoun
         return [node["CurrentRole"] for zone in zones for node in nodes if node["PreferredAvailabilityZone"] == zone]
 
     poll("a write", lambda: query("CREATE TABLE stock AS SELECT generate_series(1, 100) AS item"))
+    if is_rehearsed:
+        mode = rehearsal_account.rehearsal(scale=0.1)
     with rehearsal_account.faults.zone_power_interruption(zones[0]):
         poll("the cache's failover", lambda: cache_roles() == ["unavailable", "primary"])
         poll("the database's failover", lambda: databases.zones(rds, database) == (zones[1], None))
         assert poll("a write", lambda: query("UPDATE stock SET item = 0")) == 100
     assert databases.zones(rds, database) == zones[::-1]
     poll("the cache's node to return", lambda: cache_roles() == ["replica", "primary"])
+    if is_rehearsed:
+        assert {"rds-outage", "cache-node-loss"} <= {delay.behaviour for delay in mode.delays()}
 
 
 def test_an_experiment_pauses_a_volume_and_resumes_it(rehearsal_module_account, writer):
