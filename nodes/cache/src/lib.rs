@@ -21,6 +21,7 @@ mod metrics;
 mod node;
 mod proxy;
 mod redis;
+mod relay;
 mod requirements;
 mod sealed_dump;
 mod server;

@@ -214,6 +214,7 @@ fn start_table_tasks(
     let interval = settings.table_keys_every;
     platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
     platform.tasks.spawn(dynamodb::node::EncryptionTask { context: tables.clone() });
+    dynamodb::node::log_read_lags(platform, tables.clone());
     breakwater_dynamodb_management::transfers::start(platform, tables.clone());
     platform.tasks.spawn(breakwater_dynamodb_management::backups::BackupTask {
         context: tables.clone(),
