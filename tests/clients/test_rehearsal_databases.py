@@ -189,6 +189,46 @@ def test_a_reboot_closes_and_refuses_connections(rehearsal_account):
 
 
 @long_only
+def test_a_new_class_closes_connections_and_a_read_replica_serves_meanwhile(rehearsal_account):
+    rds = rehearsal_account.client("rds")
+    instance = databases.create(rds, MultiAZ=True)
+    rds.create_db_instance_read_replica(DBInstanceIdentifier="reports", SourceDBInstanceIdentifier=instance)
+    place, replica = login(rds, instance), login(rds, databases.available(rds, "reports"))
+    with rehearsal_account.rehearsal("rds-outage", "rds-sockets", scale=ENDLESS), psycopg.connect(**place) as connection:
+        connection.execute("CREATE TABLE t AS SELECT 42 AS n")
+        rds.modify_db_instance(DBInstanceIdentifier=instance, DBInstanceClass="db.t3.small", ApplyImmediately=True)
+        wait_for("connections are refused", lambda: attempt((place["host"], place["port"])) == "refused")
+        with pytest.raises(psycopg.OperationalError):
+            connection.execute("SELECT 1")
+        with pytest.raises(rds.exceptions.InvalidDBInstanceStateFault):
+            rds.reboot_db_instance(DBInstanceIdentifier=instance)
+
+        def read():
+            try:
+                with psycopg.connect(**replica) as reader:
+                    return reader.execute("SELECT n FROM t").fetchone()
+            except psycopg.Error:
+                return None
+
+        assert wait_for("the replica has the commit", read) == (42,)
+    databases.available(rds, instance)
+    wait_for("the outage ends with the mode", lambda: attempt((place["host"], place["port"])) == "accepted")
+
+
+@long_only
+def test_a_cache_host_that_is_cut_off_is_silent(rehearsal_account):
+    elasticache = rehearsal_account.client("elasticache")
+    group, address = new_cache(elasticache)
+    with rehearsal_account.rehearsal("cache-node-loss", scale=0.1), socket.create_connection(address) as connection:
+        connection.sendall(b"PING\r\n")
+        assert connection.recv(100) == b"+PONG\r\n"
+        with rehearsal_account.faults.cut(f"cache-primary:{group}"):
+            wait_for("connect hangs", lambda: attempt(address) == "hangs")
+            wait_for("the cache fails over", lambda: attempt(address) == "accepted")
+        assert_silent(connection)
+
+
+@long_only
 def test_a_role_change_keeps_encrypted_connections(rehearsal_account):
     elasticache = rehearsal_account.client("elasticache")
     group, address = new_cache(elasticache, TransitEncryptionEnabled=True)
