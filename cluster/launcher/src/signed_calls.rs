@@ -14,6 +14,7 @@ use time::OffsetDateTime;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+#[derive(Clone)]
 pub struct Credentials {
     pub access_key_id: String,
     pub secret_access_key: String,
@@ -46,7 +47,11 @@ fn hmac_sha256(key: &[u8], text: &str) -> hmac::Tag {
 impl Client {
     /// Returns the status and the body of the response.
     pub fn call(&self, service: &str, target: &str, request: &Value) -> Result<(u16, String)> {
-        self.post(service, Some(target), "application/x-amz-json-1.1", &request.to_string())
+        let content_type = match service {
+            "dynamodb" => "application/x-amz-json-1.0",
+            _ => "application/x-amz-json-1.1",
+        };
+        self.post(service, Some(target), content_type, &request.to_string())
     }
 
     /// The same for the Query protocol, whose responses are XML.

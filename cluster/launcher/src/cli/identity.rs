@@ -10,10 +10,10 @@ use clap::Args;
 pub struct IdentityArgs {
     /// Name of the AWS profile. The default is that of the region's first account.
     #[arg(long)]
-    profile: Option<String>,
+    pub profile: Option<String>,
     /// The 12-digit ID of an account that `account create` has created, instead of its profile's name.
     #[arg(long, value_name = "ID", conflicts_with = "profile")]
-    account: Option<AccountId>,
+    pub account: Option<AccountId>,
 }
 
 impl IdentityArgs {

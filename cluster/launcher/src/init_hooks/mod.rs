@@ -6,7 +6,7 @@
 
 mod discovery;
 mod overlay;
-mod process;
+pub mod process;
 mod scripts;
 mod stacks;
 mod state;
