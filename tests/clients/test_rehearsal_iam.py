@@ -236,9 +236,9 @@ def test_only_the_default_duration_of_a_session_is_shortened(rehearsal_account):
         return before - 1 <= expires - seconds <= time.time()
 
     with account.rehearsal("credentials"):
-        assert lasts(600) and lasts(3600, DurationSeconds=3600)
+        assert lasts(900) and lasts(3600, DurationSeconds=3600)
     with account.rehearsal("credentials", scale=0.01):
-        assert lasts(60)
+        assert lasts(603)
     assert lasts(3600)
 
 

@@ -23,6 +23,7 @@ from calls import chaos
 from ec2_lab import Lab, killed, long_only, tcp_rule
 from own_region import BREAKWATER
 from rehearsal_lab import new_account
+from socket_probes import Probes
 
 from breakwater import BreakwaterError, wait_for  # isort: skip
 
@@ -271,6 +272,47 @@ def test_a_dead_zone_s_address_leaves_the_name(rehearsal_account):
             wait_for_attempts(both - {living}, PORT, "hangs")
         resolve(account, name, both.__eq__)
         wait_for(lambda: all(serves(address) for address in both))
+
+
+@long_only
+def test_connections_to_a_dead_node_stay_silent_after_its_address_has_left_the_name(rehearsal_account):
+    account, probes = rehearsal_account, Probes()
+    with account.rehearsal("alb-addresses", "alb-dead-target"):
+        name = create_balancer(account)
+        both = resolve(account, name, lambda addresses: len(addresses) == 2)
+        wait_for(lambda: all(serves(address) for address in both))
+        for address in both:
+            probes.connections[address] = socket.create_connection((address, PORT))
+            probes.connections[address].sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert probes.connections[address].recv(1000).startswith(b"HTTP/1.1 200")
+        with killed("compute-node-b1"):
+            (dead,) = both - resolve(account, name, lambda addresses: len(addresses) == 1)
+            for _ in range(3):
+                wait_for_attempts([dead], PORT, "hangs")
+            assert probes.state(dead) == "waits"
+
+
+@long_only
+def test_an_instance_s_connection_stays_silent_after_the_name_has_moved(rehearsal_account):
+    account, rds = rehearsal_account, rehearsal_account.client("rds")
+    ec2 = account.client("ec2")
+    with account.rehearsal("rds-address", "rds-sockets", "rds-outage", scale=0.05), Lab(ec2) as lab:
+        instance = lab.run_instances()[0]
+        group = ec2.create_security_group(GroupName="database", Description="database")["GroupId"]
+        ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=[tcp_rule(5432)])
+        identifier = databases.create(rds, MultiAZ=True, Port=5432, VpcSecurityGroupIds=[group])
+        name = databases.describe(rds, identifier)["Endpoint"]["Address"]
+        instance.wait_for_ssh()
+        # PostgreSQL responds with S to a request for TLS, and then waits for a minute.
+        greet = rf"exec 3<>/dev/tcp/{name}/5432; printf '\0\0\0\10\4\322\26\57' >&3; timeout 20 head -c1 <&3"
+        wait_for(lambda: instance.run("bash", stdin=greet) == "S")
+        wait_for(lambda: databases.describe(rds, identifier).get("SecondaryAvailabilityZone"))
+        assert instance.run("bash", stdin=f"{greet}; (cat <&3; touch ended) >/dev/null 2>&1 &") == "S"
+        account.faults.failover(identifier)
+        wait_for(lambda: instance.run("bash", stdin=greet) == "S")
+        assert instance.ssh("test -e ended").returncode == 1
+        account.region.client.call("DisableRehearsal", Account=account.id)
+        wait_for(lambda: instance.ssh("test -e ended").returncode == 0)
 
 
 @long_only

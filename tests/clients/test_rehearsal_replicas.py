@@ -119,11 +119,11 @@ def test_a_lagging_replica_cancels_conflicting_queries_and_is_promoted_with_ever
 
 
 class Cache:
-    """A replication group with one replica."""
+    """A replication group, by default with one replica."""
 
-    def __init__(self, account):
+    def __init__(self, account, nodes=2):
         self.elasticache = account.retrying_client("elasticache")
-        self.name = caches.make(self.elasticache, NumCacheClusters=2, AutomaticFailoverEnabled=True)
+        self.name = caches.make(self.elasticache, NumCacheClusters=nodes, AutomaticFailoverEnabled=True)
 
     def member(self, role):
         members = caches.described(self.elasticache, self.name)["NodeGroups"][0]["NodeGroupMembers"]
@@ -182,6 +182,29 @@ def test_a_redis_replica_lags_and_a_planned_failover_loses_nothing(rehearsal_acc
         assert int(primary.get("orders")) >= acknowledged
         wait_for("the new replica to lag", lambda: seconds_until_replicated(primary, replica) >= lag)
     wait_for("the lag to end", lambda: seconds_until_replicated(primary, replica) < lag)
+
+
+@long_only
+def test_members_that_share_a_host_replicate_whichever_is_the_primary(rehearsal_account):
+    cache = Cache(rehearsal_account, nodes=4)
+
+    def members():
+        return caches.described(cache.elasticache, cache.name)["NodeGroups"][0]["NodeGroupMembers"]
+
+    with rehearsal_account.rehearsal("replica-lag", scale=2) as mode:
+        lag = lag_of(mode)
+        # The first and the last are on one host.
+        for number in (4, 1, 2):
+            wait_for("a standby", lambda: has_standby(cache.name))
+            successor = f"{cache.name}-00{number}"
+            cache.elasticache.modify_replication_group(
+                ReplicationGroupId=cache.name, PrimaryClusterId=successor, ApplyImmediately=True)
+            caches.available(cache.elasticache, cache.name)
+            assert cache.member("primary")["CacheClusterId"] == successor
+            primary = cache.connect("primary")
+            for endpoint in [member["ReadEndpoint"] for member in members() if member["CurrentRole"] == "replica"]:
+                replica = redis.Redis(endpoint["Address"], endpoint["Port"], socket_timeout=30)
+                wait_for("a lag", lambda primary=primary, replica=replica: seconds_until_replicated(primary, replica) >= lag)
 
 
 @pytest.fixture

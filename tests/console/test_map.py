@@ -177,8 +177,8 @@ def test_a_stall_looks_different_from_an_injected_fault(own, open_map):
     [pid] = [one["pid"] for one in json.loads(own.run("status", "--json"))["hosts"] if one["name"] == host]
     os.kill(pid, signal.SIGSTOP)
     try:
-        state = page.until("the stall", lambda state: has_rows(rows_since(state, before), "without an injected fault"))
-        assert host in state["stalls"] and "no fault was injected" in state["summary"]
+        page.until("the stall", lambda state: host in state["stalls"] and "no fault was injected" in state["summary"])
+        page.until("its event", lambda state: has_rows(rows_since(state, before), "without an injected fault"))
     finally:
         os.kill(pid, signal.SIGCONT)
     page.until_healthy()

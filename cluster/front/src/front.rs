@@ -23,8 +23,8 @@ use crate::metrics::Metrics;
 use crate::mount::{Described, Mount};
 use crate::mounts::{Mounts, Target};
 use crate::objects;
-use crate::rate_limits::RateLimits;
 use crate::pages::PageCut;
+use crate::rate_limits::RateLimits;
 use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
 use crate::upload::Upload;
 use breakwater_aws::arn::Arn;
@@ -625,7 +625,8 @@ impl Front {
             call.deadline += faults.delay_max();
         }
         let admitted = self.admit_in_rehearsal(&call, service, operation, &body);
-        let cut = slot.is_from_client.then(|| PageCut::draw(&self.rehearsals, &mount, index, &call, &mut body)).flatten();
+        let cut =
+            slot.is_from_client.then(|| PageCut::draw(&self.rehearsals, &mount, index, &call, &mut body)).flatten();
         let mut unanswered = Unanswered { recorder: &self.recorder, call: &call, armed: true };
         let invoked = match &faults {
             None => mount.invoke(index, &call, body, &*self.authorizer),

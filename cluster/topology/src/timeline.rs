@@ -19,6 +19,8 @@ use tokio::time::Instant;
 pub(crate) const PREFIX: &[u8] = b"topology/timeline/";
 /// The oldest batches are deleted beyond this. As many events may wait for a quorum.
 pub const EVENTS_MAX: usize = 5_000;
+/// Delays have batches and a limit of their own, so that one account's rehearsal doesn't displace other events.
+const DELAYS_MAX: usize = 1_000;
 const BATCH_EVENTS_MAX: usize = 200;
 const FOLLOWER_DELAY: Duration = Duration::from_secs(3);
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,6 +73,10 @@ impl Event {
     pub fn new(at_unix_ms: i64, kind: EventKind, subject: String, text: String) -> Event {
         let (state, resource, name, zone, hosts, source) = Default::default();
         Event { at_unix_ms, kind, subject, state, text, resource, name, zone, hosts, source }
+    }
+
+    fn is_delay(&self) -> bool {
+        self.kind == EventKind::Delay
     }
 }
 
@@ -163,11 +169,13 @@ impl State {
         }
     }
 
-    /// The oldest batches, for which there is no room once `added` more events are stored.
-    fn expired(&self, added: usize) -> impl Iterator<Item = &Vec<u8>> {
-        let mut count = self.stored().count() + added;
-        let expired = self.batches.iter().take_while(move |(_, events)| {
-            let is_over = count > EVENTS_MAX;
+    /// The oldest batches, for which there is no room once `added` more delays, or other events, are stored.
+    fn expired(&self, added: usize, are_delays: bool) -> impl Iterator<Item = &Vec<u8>> {
+        let batches =
+            self.batches.iter().filter(move |(_, events)| events.iter().any(|it| it.is_delay()) == are_delays);
+        let mut count = batches.clone().map(|(_, events)| events.len()).sum::<usize>() + added;
+        let expired = batches.take_while(move |(_, events)| {
+            let is_over = count > if are_delays { DELAYS_MAX } else { EVENTS_MAX };
             count -= events.len();
             is_over
         });
@@ -252,9 +260,12 @@ impl Timeline {
         }
         let (events, mut success): (Vec<Arc<Event>>, Vec<Op>) = {
             let state = self.state.lock();
-            let due = state.pending.iter().filter(is_due).take(BATCH_EVENTS_MAX);
+            let are_delays = state.pending.iter().find(is_due).is_some_and(|pending| pending.event.is_delay());
+            let due = state.pending.iter().filter(is_due).filter(|pending| pending.event.is_delay() == are_delays);
+            let due = due.take(BATCH_EVENTS_MAX);
             let events: Vec<_> = due.map(|pending| pending.event.clone()).collect();
-            let deletions = state.expired(events.len()).map(|key| Op::Delete { key: key.clone() }).collect();
+            let deletions =
+                state.expired(events.len(), are_delays).map(|key| Op::Delete { key: key.clone() }).collect();
             (events, deletions)
         };
         let Some(newest_unix_ms) = events.iter().map(|event| event.at_unix_ms).max() else { return Ok(()) };
@@ -330,7 +341,16 @@ mod tests {
     fn the_oldest_batches_make_room() {
         let batch = |n| (vec![n], vec![host(0, "a", "up"); EVENTS_MAX / 5]);
         let state = State { batches: (0..5).map(batch).collect(), ..State::default() };
-        assert_eq!(state.expired(0).count(), 0);
-        assert_eq!(state.expired(EVENTS_MAX / 5 + 1).collect::<Vec<_>>(), [&[0], &[1]]);
+        assert_eq!(state.expired(0, false).count(), 0);
+        assert_eq!(state.expired(EVENTS_MAX / 5 + 1, false).collect::<Vec<_>>(), [&[0], &[1]]);
+    }
+
+    #[test]
+    fn delays_displace_only_delays() {
+        let delay = Arc::new(Event::new(0, EventKind::Delay, String::new(), String::new()));
+        let batches = [(vec![0], vec![host(0, "a", "up"); EVENTS_MAX]), (vec![1], vec![delay; DELAYS_MAX])];
+        let state = State { batches: batches.into(), ..State::default() };
+        assert_eq!(state.expired(0, false).count(), 0);
+        assert_eq!(state.expired(1, true).collect::<Vec<_>>(), [&[1]]);
     }
 }

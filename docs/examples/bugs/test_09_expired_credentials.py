@@ -1,6 +1,6 @@
 """Bug 9: 403 after hours, from credentials that were copied at the start. The program is signed_requests.py.
 
-The program gets a role from its profile. In an instance it fails in the same way, after eleven minutes.
+The program gets a role from its profile, and fails after 15 minutes. In an instance it fails in the same way, after eleven.
 """
 
 import json
@@ -12,12 +12,11 @@ import requests
 from breakwater import Account
 from signed_requests import call, correct, flawed
 
-# The role's credentials then last a minute instead of ten.
-SCALE = 0.1
-
 
 @pytest.fixture(scope="module")
-def responses(module_account: Account, tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[requests.Response]]:
+def responses(
+    module_account: Account, scale: float, tmp_path_factory: pytest.TempPathFactory
+) -> dict[str, list[requests.Response]]:
     """Runs the three cases side by side, until the flawed program fails."""
     statement = {"Effect": "Allow", "Principal": {"AWS": module_account.id}, "Action": "sts:AssumeRole"}
     trust = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
@@ -27,15 +26,15 @@ def responses(module_account: Account, tmp_path_factory: pytest.TempPathFactory)
     with module_account.activate(), pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_CONFIG_FILE", str(config))
         programs = {"flawed, off": flawed(boto3.Session(profile_name="search"))}
-        with module_account.rehearsal(scale=SCALE):
+        with module_account.rehearsal(scale=scale):
             # The correct program starts first, so its first credentials expire no later than the flawed one's.
             programs["correct"] = correct(boto3.Session(profile_name="search"))
             assert call(programs["correct"]).ok
             programs["flawed"] = flawed(boto3.Session(profile_name="search"))
             responses = {name: [call(auth)] for name, auth in programs.items()}
-            deadline = time.monotonic() + 300
+            deadline = time.monotonic() + 1200
             while responses["flawed"][-1].ok and time.monotonic() < deadline:
-                time.sleep(1)
+                time.sleep(5)
                 for name in ["flawed", "correct", "flawed, off"]:
                     responses[name].append(call(programs[name]))
     return responses

@@ -130,7 +130,10 @@ pub struct ImpairmentRecord {
 }
 
 /// Returns which limit one more impairment of the account would exceed.
-pub fn exceeded_limit<'a>(active: impl Iterator<Item = &'a ImpairmentRecord>, account: Option<&AccountId>) -> Option<String> {
+pub fn exceeded_limit<'a>(
+    active: impl Iterator<Item = &'a ImpairmentRecord>,
+    account: Option<&AccountId>,
+) -> Option<String> {
     let (own, others): (Vec<_>, Vec<_>) = active.partition(|record| record.account.as_ref() == account);
     if own.len() >= ACCOUNT_IMPAIRMENTS_MAX {
         return Some(format!("An account can have at most {ACCOUNT_IMPAIRMENTS_MAX} such faults at a time."));

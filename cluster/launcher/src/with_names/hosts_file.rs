@@ -3,7 +3,7 @@
 //! A bind mount follows the file and not its path, so the file can't be replaced atomically. Instead every line of ours
 //! has the same length and keeps its place. No line then straddles two reads, and a name that stays is never missing.
 
-use breakwater_names_contract::Table;
+use breakwater_names_contract::{Table, is_reserved};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
 
@@ -27,8 +27,10 @@ fn line(entry: Option<(&str, Ipv4Addr)>) -> Vec<u8> {
     format!("{:TEXT_BYTES$}{MARKER}", text.unwrap_or_default()).into_bytes()
 }
 
+/// Any local process may serve the table once the region is down, so it must not redirect other names.
 fn fits(name: &str) -> bool {
-    name.len() < TEXT_BYTES - ADDRESS_BYTES
+    is_reserved(name)
+        && name.len() < TEXT_BYTES - ADDRESS_BYTES
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
 
@@ -63,14 +65,16 @@ mod tests {
     use super::*;
     use breakwater_names_contract::Record;
 
+    const SUFFIX: &str = ".breakwater.internal";
+
     fn table(entries: &[(&str, &[u8])]) -> Table {
         let address = |last: &u8| Ipv4Addr::new(127, 0, 0, *last);
         let record = |lasts: &[u8]| Record { addresses: lasts.iter().map(address).collect(), ttl_s: 1 };
-        entries.iter().map(|(name, lasts)| ((*name).to_owned(), record(lasts))).collect()
+        entries.iter().map(|(name, lasts)| (format!("{name}{SUFFIX}"), record(lasts))).collect()
     }
 
     fn entries(contents: &[u8]) -> Vec<String> {
-        let text = String::from_utf8_lossy(contents);
+        let text = String::from_utf8_lossy(contents).replace(SUFFIX, "");
         let words = |line: &str| line.split('#').next().unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         text.lines().filter(|line| !line.is_empty()).map(words).collect()
     }
@@ -87,6 +91,12 @@ mod tests {
         assert_eq!(entries(&second), ["127.0.0.1 localhost", "127.0.0.2 a", "127.0.0.5 d", "", "127.0.0.200 c"]);
         assert_eq!(second.len(), first.len());
         assert_eq!(entries(&initial(&second)), ["127.0.0.1 localhost"]);
+    }
+
+    #[test]
+    fn names_outside_the_reserved_suffix_are_ignored() {
+        let record = Record { addresses: vec![Ipv4Addr::LOCALHOST], ttl_s: 1 };
+        assert_eq!(updated(b"", &[("www.example".to_owned(), record)].into_iter().collect()), b"");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use breakwater_build::boxed;
 use breakwater_compute_contract::volumes::Volume;
 use breakwater_compute_contract::{Resource, prefix};
 use breakwater_faults_contract::impairments::{
-    IMPAIRMENTS_MAX, exceeded_limit, Impairment, ImpairmentRecord, POWER_OFF_DELAY_MS, PREFIX,
+    IMPAIRMENTS_MAX, Impairment, ImpairmentRecord, POWER_OFF_DELAY_MS, PREFIX, exceeded_limit,
 };
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Op, RangeRequest, Txn};

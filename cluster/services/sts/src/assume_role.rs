@@ -50,14 +50,17 @@ pub struct Request {
 /// hour at most.
 const CHAINED_MAX_S: i64 = 3_600;
 const DEFAULT_S: i64 = 3_600;
-/// In rehearsal mode the default is short enough to expire during a rehearsal, and long enough for one command.
-const REHEARSAL_DEFAULT: Duration = Duration::from_secs(600);
-const REHEARSAL_DEFAULT_S_MIN: i64 = 60;
+/// botocore can't use a session with less time left without renewing it.
+const REMAINING_MIN_S: i64 = 600;
+/// At scale 1, a session of rehearsal mode is as long as AWS's shortest.
+const REHEARSAL_EXTRA: Duration = Duration::from_secs(300);
 
-fn rehearsal_duration_s(ctx: &Context, call: &Call, target: &Target) -> Option<i64> {
+/// A session with MFA isn't shortened, because only a person can renew it.
+fn rehearsal_duration_s(ctx: &Context, call: &Call, request: &Request, target: &Target) -> Option<i64> {
     let rehearsal = ctx.rehearsals.active(&target.account, Behaviour::Credentials)?;
-    let seconds = rehearsal.scaled(REHEARSAL_DEFAULT).as_secs() as i64;
-    call.provenance.is_from_client.then(|| seconds.clamp(REHEARSAL_DEFAULT_S_MIN, DEFAULT_S))
+    let is_default = request.duration_seconds.is_none() && request.serial_number.is_none();
+    let seconds = REMAINING_MIN_S + rehearsal.scaled(REHEARSAL_EXTRA).as_secs() as i64;
+    (is_default && call.provenance.is_from_client).then_some(seconds)
 }
 
 impl Request {
@@ -187,8 +190,7 @@ impl Operation for AssumeRole {
         let target = request.role(ctx).cloned().ok_or_else(|| AwsError::internal("allowed without a role"))?;
         let chained = call.principal.session.is_some();
         let lasts_s = session::duration(request.duration_seconds, DEFAULT_S, 43_200)?;
-        let lasts_s =
-            rehearsal_duration_s(ctx, call, &target).filter(|_| request.duration_seconds.is_none()).unwrap_or(lasts_s);
+        let lasts_s = rehearsal_duration_s(ctx, call, &request, &target).unwrap_or(lasts_s);
         if chained && lasts_s > CHAINED_MAX_S {
             return Err(errors::validation(
                 "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.",

@@ -18,7 +18,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(super) struct Lagging {
-    /// Once started it runs as long as the member, because replicas may still use it.
+    /// Once started it runs until another member has become the primary, because replicas may still use it.
     relay: Option<Arc<Relay>>,
     /// The running server replicates through its primary's relay.
     pub uses_relay: bool,
@@ -34,7 +34,7 @@ impl Lagging {
     }
 }
 
-/// The port of member number 0 is unused, and a host has at most one member of a cache.
+/// The port of member number 0 is unused. Members may share a host, so only the primary listens on it.
 fn relay_port(record: &CacheRecord) -> u16 {
     record.replica_port(0)
 }
@@ -53,30 +53,43 @@ impl Member {
     /// Starts the relay if it is needed, and sets its delay.
     pub(super) async fn reconcile_relay(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let lag = self.lag(record);
-        if lag.is_some() && self.lagging.relay.is_none() {
-            let port = relay_port(record);
-            let listener = Listener::bind(SocketAddr::new(self.host.address, port)).await;
-            let listener = listener.map_err(|source| CacheError::Listen { port, source })?;
-            let server = SocketAddr::new(self.host.address, record.replica_port(self.key.1));
-            let relay = Arc::new(Relay::start(listener, server));
-            let mut relays = self.host.relays.lock();
-            relays.retain(|_, relay| relay.strong_count() > 0);
-            relays.insert(self.key.clone(), Arc::downgrade(&relay));
-            self.lagging.relay = Some(relay);
+        let is_primary = record.group.primary == self.key.1;
+        if !is_primary && !record.group.is_promoting {
+            self.drop_relay();
         }
-        let Some(relay) = &self.lagging.relay else { return Ok(()) };
-        // A planned failover must lose nothing, even if the request to step down times out.
-        let stays_primary = record.group.primary == self.key.1 && record.requested_primary.is_none();
-        match (&self.role, lag) {
-            (Role::Primary { generation, .. }, Some(lag)) if stays_primary => relay.set_delay(*generation, lag),
-            _ => relay.flush(),
+        if is_primary && lag.is_some() && self.lagging.relay.is_none() {
+            self.start_relay(record).await;
         }
-        if record.shard.is_some() && self.session.is_some() && self.lagging.announces_relay != lag.is_some() {
-            let port = if lag.is_some() { relay_port(record) } else { record.replica_port(self.key.1) };
+        if let Some(relay) = &self.lagging.relay {
+            // A planned failover must lose nothing, even if the request to step down times out.
+            let stays_primary = is_primary && record.requested_primary.is_none();
+            match (&self.role, lag) {
+                (Role::Primary { generation, .. }, Some(lag)) if stays_primary => relay.set_delay(*generation, lag),
+                _ => relay.flush(),
+            }
+        }
+        let announces_relay = lag.is_some() && self.lagging.relay.is_some();
+        if record.shard.is_some() && self.session.is_some() && self.lagging.announces_relay != announces_relay {
+            let port = if announces_relay { relay_port(record) } else { record.replica_port(self.key.1) };
             self.session()?.set("cluster-announce-tls-port", &port.to_string()).await?;
-            self.lagging.announces_relay = lag.is_some();
+            self.lagging.announces_relay = announces_relay;
         }
         Ok(())
+    }
+
+    /// A previous primary on this host has the port until the promotion is complete, which a failure mustn't prevent.
+    async fn start_relay(&mut self, record: &CacheRecord) {
+        let port = relay_port(record);
+        let listener = match Listener::bind(SocketAddr::new(self.host.address, port)).await {
+            Ok(listener) => listener,
+            Err(error) => return tracing::warn!(%error, port, "failed to listen for lagging replicas, will retry"),
+        };
+        let server = SocketAddr::new(self.host.address, record.replica_port(self.key.1));
+        let relay = Arc::new(Relay::start(listener, server));
+        let mut relays = self.host.relays.lock();
+        relays.retain(|_, relay| relay.strong_count() > 0);
+        relays.insert(self.key.clone(), Arc::downgrade(&relay));
+        self.lagging.relay = Some(relay);
     }
 
     /// Moves a replica to its primary's relay, or back. It synchronizes without the relay, which may not exist yet.

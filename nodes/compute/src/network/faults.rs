@@ -157,6 +157,12 @@ impl<'a> FaultSources<'a> {
                     faults.silenced_unix_ms.insert(address, record.silenced_unix_ms);
                 }
             }
+            // The connections to the previous primary's address stay silent after the name has moved.
+            let retired = plan.retired_aliases.iter().filter(|(_, constant)| constant == primary);
+            if faults.has_silence && record.silenced_unix_ms > 0 {
+                let silenced = retired.filter_map(|(alias, _)| Some((ipv4(alias)?, record.silenced_unix_ms)));
+                faults.silenced_unix_ms.extend(silenced);
+            }
         }
     }
 

@@ -121,7 +121,8 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
         owners.extend(balancers.borrow_and_update().values().cloned().map(Owner::Balancer));
         let hosts = host.peers.of_kind(NodeKind::Compute);
         let faults = FaultSources::read(host, &hosts, &lost_instances.boots);
-        let (plan, mut results) = HostPlan::read(&host.view, &owners, &hosts, &faults, &host.rehearsals, host.clock.unix_ms());
+        let (plan, mut results) =
+            HostPlan::read(&host.view, &owners, &hosts, &faults, &host.rehearsals, host.clock.unix_ms());
         let plan = Arc::new(plan);
         host.network.plan.send_replace(plan.clone());
         losses::update(host);

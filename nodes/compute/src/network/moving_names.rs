@@ -92,7 +92,10 @@ fn extend_vpc(
     let endpoints = &mut vpc.network.endpoints;
     for alias in naming.account(&key.account).iter().flat_map(|named| &named.aliases) {
         match endpoints.iter_mut().find(|endpoint| endpoint.addresses.contains(&alias.constant)) {
-            Some(_) if alias.is_retired => retired.push(alias.address),
+            Some(_) if alias.is_retired => {
+                retired.push(alias.address);
+                vpc.retired_aliases.push((alias.address, alias.constant));
+            }
             Some(endpoint) => endpoint.addresses.push(alias.address),
             None => {}
         }

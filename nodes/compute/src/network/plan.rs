@@ -49,6 +49,8 @@ pub struct VpcPlan {
     pub members: BTreeMap<Ipv4Addr, Member>,
     /// The host of each member of the VPC, by private address.
     pub hosts: BTreeMap<Ipv4Addr, NodeName>,
+    /// The addresses that the names of databases and caches have left, each with its endpoint's constant address.
+    pub retired_aliases: Vec<(SocketAddr, SocketAddr)>,
     pub faults: Faults,
 }
 

@@ -90,6 +90,8 @@ impl Names {
         let (hosts, connections) = (Arc::new(Hosts::new(self.status_port)), Arc::new(Semaphore::new(self.open_max)));
         let mut open: BTreeMap<SocketAddrV4, OpenListener> = BTreeMap::new();
         let (mut failed, mut assigned) = (BTreeSet::new(), BTreeSet::new());
+        // The targets of addresses that have gone silent. Dropping one would reset its open connections.
+        let mut retained: BTreeMap<SocketAddrV4, watch::Sender<RouteTarget>> = BTreeMap::new();
         let mut silent_addresses = SilentAddresses::default();
         loop {
             let current = routes.borrow_and_update().clone();
@@ -100,7 +102,12 @@ impl Names {
                 RouteTarget::PublicAddress(_) => Vec::new(),
             }));
             let (silent, table) = silent_addresses.find(&current, &hosts).await;
-            desired.retain(|address, _| !silent.contains(address));
+            retained.retain(|address, _| silent.contains(address) || desired.contains_key(address));
+            for (address, target) in desired.extract_if(.., |address, _| silent.contains(address)) {
+                if let Some(sender) = retained.get(&address) {
+                    sender.send_replace(target);
+                }
+            }
             if let Some(own) = self.interface_address {
                 let names: BTreeSet<_> = desired.keys().chain(&silent).map(|address| *address.ip()).collect();
                 if !(names.is_empty() && assigned.is_empty()) {
@@ -117,8 +124,9 @@ impl Names {
                 !desired.contains_key(address)
                     || (listener.machine_port != address.port() && is_desired(address, listener.machine_port))
             };
-            for (_, mut listener) in open.extract_if(.., is_unused).collect::<Vec<_>>() {
+            for (address, mut listener) in open.extract_if(.., is_unused).collect::<Vec<_>>() {
                 listener.task.shutdown().await;
+                retained.extend(silent.contains(&address).then_some((address, listener.target)));
             }
             silent_addresses.listen(&silent).await;
             failed.retain(|address| desired.contains_key(address));
@@ -131,11 +139,17 @@ impl Names {
                 match listen(*address, fallback.filter(|port| !is_desired(address, *port))).await {
                     Ok((listener, machine_port)) => {
                         tracing::info!(%address, machine_port, "listening at a name");
-                        let ((target, receiver), mut task) = (watch::channel(target.clone()), JoinSet::new());
-                        let forwarder =
-                            Forwarder { address: *address, machine_port, target: receiver, hosts: hosts.clone() };
+                        let sender = retained.remove(address).unwrap_or_else(|| watch::Sender::new(target.clone()));
+                        sender.send_replace(target.clone());
+                        let mut task = JoinSet::new();
+                        let forwarder = Forwarder {
+                            address: *address,
+                            machine_port,
+                            target: sender.subscribe(),
+                            hosts: hosts.clone(),
+                        };
                         task.spawn(Arc::new(forwarder).accept(listener, connections.clone()));
-                        open.insert(*address, OpenListener { target, machine_port, task });
+                        open.insert(*address, OpenListener { target: sender, machine_port, task });
                     }
                     Err(error) if failed.insert(*address) => {
                         tracing::warn!(%address, %error, "failed to listen at a name, will retry");

@@ -13,6 +13,8 @@ const UNPROCESSED_MAX: usize = 6;
 /// No page of 1 MB ends before its third item, because an item has at most 400 KB.
 const PAGE_ITEMS_MIN: u32 = 3;
 const FIRST_PAGE_ITEMS_MAX: u32 = 10;
+/// At AWS a page of small items reaches such a limit, on which queries for the latest few items rely.
+const HONOURED_LIMIT_MAX: u32 = 100;
 const LATER_PAGE_CHANCE: f64 = 0.5;
 
 fn draw(ctx: &Context, call: &Call, behaviour: Behaviour, resource: &str) -> Option<Draw> {
@@ -56,9 +58,9 @@ pub fn page_limit(ctx: &Context, call: &Call, table: &str, limit: Option<u32>, i
 /// A short first page adds one call to a listing, and later pages have at least half of their limit.
 fn shorter_limit(mut draw: Draw, limit: Option<u32>, is_first: bool) -> Option<u32> {
     let (least, most) = match limit {
-        Some(..=PAGE_ITEMS_MIN) => return limit,
-        _ if is_first => (PAGE_ITEMS_MIN, limit.map_or(u32::MAX, |limit| limit - 1).min(FIRST_PAGE_ITEMS_MAX)),
-        Some(limit) if draw.chance(LATER_PAGE_CHANCE) => (limit.div_ceil(2).max(PAGE_ITEMS_MIN), limit - 1),
+        Some(..=HONOURED_LIMIT_MAX) => return limit,
+        _ if is_first => (PAGE_ITEMS_MIN, FIRST_PAGE_ITEMS_MAX),
+        Some(limit) if draw.chance(LATER_PAGE_CHANCE) => (limit.div_ceil(2), limit - 1),
         _ => return limit,
     };
     Some(least + draw.index((most - least) as usize + 1) as u32)
@@ -103,11 +105,11 @@ mod tests {
 
     #[test]
     fn first_pages_are_short_and_later_ones_have_half_of_their_limit() {
-        for (draw, limit) in draws().zip((1..50).chain([u32::MAX]).cycle()).take(2_000) {
+        for (draw, limit) in draws().zip((1..200).chain([u32::MAX]).cycle()).take(2_000) {
             let first = shorter_limit(draw.clone(), Some(limit), true).unwrap();
             let later = shorter_limit(draw.clone(), Some(limit), false).unwrap();
             match limit {
-                ..=PAGE_ITEMS_MIN => assert_eq!([first, later], [limit; 2]),
+                ..=HONOURED_LIMIT_MAX => assert_eq!([first, later], [limit; 2]),
                 _ => assert!((PAGE_ITEMS_MIN..limit).contains(&first) && (limit / 2..=limit).contains(&later)),
             }
             assert!(shorter_limit(draw.clone(), None, true).is_some_and(|limit| limit <= FIRST_PAGE_ITEMS_MAX));

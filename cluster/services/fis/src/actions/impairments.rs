@@ -12,7 +12,7 @@ use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::volumes::Volume;
 use breakwater_compute_contract::{Resource, prefix};
 use breakwater_faults_contract::api::{ApiFault, DELAY_MS_MAX, Effect};
-use breakwater_faults_contract::impairments::{self, exceeded_limit, Impairment, ImpairmentRecord, PREFIX};
+use breakwater_faults_contract::impairments::{self, Impairment, ImpairmentRecord, PREFIX, exceeded_limit};
 use breakwater_faults_contract::scenarios::{HANG_MS, SLOW_DELAY_MS, SLOW_LOSS_PERCENT, power_interruption, scaled_ms};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Op, RangeRequest};

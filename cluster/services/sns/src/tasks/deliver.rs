@@ -245,21 +245,21 @@ impl Dispatcher {
     /// In rehearsal mode a delivery waits, and may be repeated.
     async fn deliver_as_scheduled(&self, job: &Job) -> Outcome {
         let rehearsals = &self.ctx().rehearsals;
-        let Some(schedule) = Schedule::draw(rehearsals, &job.message) else { return self.deliver(job).await };
+        let Some(schedule) = Schedule::draw(rehearsals, &job.message) else { return self.deliver(job, true).await };
         let account = &job.message.scope.account;
         duplicates::wait(rehearsals, account, schedule.first_delay).await;
-        let outcome = self.deliver(job).await;
+        let outcome = self.deliver(job, true).await;
         if let (Outcome::Delivered, Some(delay)) = (&outcome, schedule.repeat_delay)
             && duplicates::wait(rehearsals, account, delay).await
             && self.is_subscribed(job).await
         {
             // The message has been delivered, whatever becomes of its duplicate.
-            self.deliver(job).await;
+            self.deliver(job, false).await;
         }
         outcome
     }
 
-    async fn deliver(&self, job: &Job) -> Outcome {
+    async fn deliver(&self, job: &Job, may_retry: bool) -> Outcome {
         let Job { message, subscription, .. } = job;
         let topic = self.topic(message).await;
         let (retries, content_type) = attributes::delivery(topic.as_ref(), subscription);
@@ -301,7 +301,7 @@ impl Dispatcher {
                 }
                 Err(SendError::Transient(reason)) => reason,
             };
-            let Some(delay) = retries.delay(retry) else {
+            let Some(delay) = retries.delay(retry).filter(|_| may_retry) else {
                 let id = &message.id;
                 tracing::warn!(
                     subscription = arn,
