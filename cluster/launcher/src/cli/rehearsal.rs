@@ -2,12 +2,12 @@
 
 use super::output::say;
 use crate::Region;
-use crate::faults::rehearsal::switch;
+use crate::faults::rehearsal::{switch_off, switch_on};
 use anyhow::{Error, Result};
 use breakwater_rehearsal::{Behaviour, Behaviours, LIST_PATH, Rehearsal};
 use breakwater_types::AccountId;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 #[derive(Args)]
 pub struct RehearsalMode {
@@ -50,13 +50,9 @@ impl RehearsalMode {
         let account = self.account.as_ref();
         let switches = match &self.switching {
             Some(Switching::On { behaviours, scale, seed }) => {
-                anyhow::ensure!(scale.is_none_or(f64::is_finite), "--scale must be a number");
-                let behaviours = parse(behaviours, Behaviours::DEFAULT)?;
-                switch(region, account, &json!({"on": {"behaviours": behaviours, "scale": scale, "seed": seed}}))?
+                switch_on(region, account, parse(behaviours, Behaviours::DEFAULT)?, *scale, *seed)?
             }
-            Some(Switching::Off { behaviours }) => {
-                switch(region, account, &json!({"off": parse(behaviours, Behaviours::ALL)?}))?
-            }
+            Some(Switching::Off { behaviours }) => switch_off(region, account, parse(behaviours, Behaviours::ALL)?)?,
             None => serde_json::from_value(region.call_control(LIST_PATH, &Value::Null)?)?,
         };
         let find = |account: Option<&AccountId>| switches.iter().find(|switch| switch.account.as_ref() == account);

@@ -8,6 +8,7 @@ use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
 use crate::{AdminKey, Region, StartOptions, data_nodes, faults, find_programs, host_commands, names};
 use anyhow::{Context, Result, ensure};
+use breakwater_rehearsal::Behaviours;
 use clap::Args;
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,15 @@ pub struct Up {
     options: StartOptions,
     #[command(flatten)]
     init: InitOptions,
+    /// Switches rehearsal mode on for the region, with these behaviours: default, all, or as for `chaos rehearsal on`.
+    #[arg(
+        long,
+        value_name = "BEHAVIOURS",
+        value_delimiter = ',',
+        env = "BREAKWATER_REHEARSAL",
+        hide_env_values = true
+    )]
+    rehearsal: Vec<String>,
     /// Stores a node setting with the region, such as smtp=127.0.0.1:25. It applies to every kind of node that has the
     /// setting, or to one kind: control-node:log=debug. KEY=- reads a secret value from standard input.
     #[arg(long, value_name = "[KIND:]KEY=VALUE", help_heading = STORED_SETTINGS)]
@@ -88,6 +98,8 @@ impl Up {
         region.must_have_key(key.as_ref())?;
         let changes = self.changes()?;
         let hooks = self.init.discover()?;
+        let rehearsed = Vec::from_iter(self.rehearsal.iter().filter(|name| !name.is_empty()));
+        let rehearsed = Behaviours::parse(&rehearsed).map_err(anyhow::Error::msg)?;
         if args.docker {
             ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
             ensure!(!self.no_host_commands, "for containers, docker-compose.yml sets BREAKWATER_HOST_COMMANDS");
@@ -124,6 +136,10 @@ impl Up {
         }
         region.wait_started(READY_TIMEOUT, &before, &mut report)?;
         region.write_profile()?;
+        if !rehearsed.is_empty() {
+            let switches = faults::rehearsal::switch_on(&region, None, rehearsed, None, None)?;
+            switches.iter().for_each(|switch| report(&switch.to_string()));
+        }
         match hooks {
             Some(hooks) => hooks.finish(&mut report_hooks)?,
             None => init_hooks::abandon(&region, &mut report_hooks)?,

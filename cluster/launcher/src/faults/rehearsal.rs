@@ -3,9 +3,9 @@
 use super::CHAOS;
 use super::ledger::Ledger;
 use crate::{Host, Region, Status, pages};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use breakwater_faults_contract::hosts::FaultKind;
-use breakwater_rehearsal::{LIST_PATH, Rehearsal};
+use breakwater_rehearsal::{Behaviours, LIST_PATH, Rehearsal};
 use breakwater_types::{AccountId, NodeKind};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -39,8 +39,25 @@ pub fn wait_for_nodes(region: &Region, account: Option<&AccountId>, changed_unix
     })
 }
 
-/// `switching` is the region API's `Switching`. Returns all switches as they are afterwards.
-pub fn switch(region: &Region, account: Option<&AccountId>, switching: &Value) -> Result<Vec<Rehearsal>> {
+/// Returns all switches as they are afterwards.
+pub fn switch_on(
+    region: &Region,
+    account: Option<&AccountId>,
+    behaviours: Behaviours,
+    scale: Option<f64>,
+    seed: Option<u64>,
+) -> Result<Vec<Rehearsal>> {
+    // JSON would turn it into null.
+    ensure!(scale.is_none_or(f64::is_finite), "the scale must be a number");
+    switch(region, account, &json!({"on": {"behaviours": behaviours, "scale": scale, "seed": seed}}))
+}
+
+pub fn switch_off(region: &Region, account: Option<&AccountId>, behaviours: Behaviours) -> Result<Vec<Rehearsal>> {
+    switch(region, account, &json!({"off": behaviours}))
+}
+
+/// `switching` is the region API's `Switching`.
+fn switch(region: &Region, account: Option<&AccountId>, switching: &Value) -> Result<Vec<Rehearsal>> {
     let change = json!({"account": account, "switching": switching, "source": CHAOS});
     let switches: Vec<Rehearsal> = serde_json::from_value(region.call_control("/faults/rehearsal/switch", &change)?)?;
     let own = switches.iter().find(|switch| switch.account.as_ref() == account);
