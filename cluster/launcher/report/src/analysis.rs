@@ -43,8 +43,9 @@ struct HungRule {
 impl HungRule {
     fn new(scenario: Scenario, recording: &Recording, give_ups_s: &[f64]) -> HungRule {
         let slow_give_up_s = quantile(give_ups_s, 0.9).filter(|_| give_ups_s.len() >= GIVE_UPS_MIN);
+        let loses_requests = scenario.loses_requests() && !recording.is_outside_region;
         HungRule {
-            start_s_min: if scenario.loses_requests() { recording.outage_end_s + REMOVAL_SPREAD_S } else { 0.0 },
+            start_s_min: if loses_requests { recording.outage_end_s + REMOVAL_SPREAD_S } else { 0.0 },
             duration_s_max: slow_give_up_s.map_or(f64::INFINITY, |slow_s| OVERTAKEN_S.max(2.0 * slow_s + 10.0)),
         }
     }

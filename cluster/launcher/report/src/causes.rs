@@ -38,7 +38,8 @@ impl Evidence<'_> {
             causes.extend(self.late_recovery());
         }
         causes.extend(self.errors_in_outage());
-        causes.extend(self.lost_requests().or_else(|| self.held_requests()));
+        causes.extend(self.held_requests());
+        causes.extend(self.lost_requests());
         causes.extend(self.slowdown());
         causes.extend(self.unused_database());
         causes
@@ -208,9 +209,9 @@ impl Evidence<'_> {
         let (title, meaning, remedy) = match self.scenario {
             Scenario::DatabaseFailover | Scenario::DatabaseLoss | Scenario::ZonePower => (
                 "The outage is longer than the retries",
-                "A failover at AWS takes 60 to 120 s.",
-                "Work that must not fail needs retries for at least 150 s, or a queue. Otherwise fail quickly with 503 and \
-                 Retry-After, so that clients retry.",
+                "At AWS a database's failover takes 60 to 120 s, and a cache's about a minute.",
+                "Work that must not fail needs retries for at least 150 s, or a queue. For other work, a quick 503 \
+                 with Retry-After is right, so that clients retry.",
             ),
             Scenario::DatabaseReboot => (
                 "The outage is longer than the retries",
@@ -294,8 +295,13 @@ impl Evidence<'_> {
     }
 
     fn held_requests(&self) -> Option<Cause> {
-        let errors = self.errors(Failure::is_unanswered);
-        let is_explained = self.analysis.hung > 0 || !self.has_recovered() || self.scenario.loses_requests();
+        // Where a target dies, it explains the 504s. If no database fails with it, it explains the timeouts too.
+        let errors = match self.scenario {
+            Scenario::InstanceLoss | Scenario::BalancerAddresses => 0,
+            Scenario::ZonePower => self.errors(|failure| failure == Failure::TIMEOUT),
+            _ => self.errors(Failure::is_unanswered),
+        };
+        let is_explained = self.analysis.hung > 0 || !self.has_recovered();
         (errors > 0 && !is_explained).then(|| Cause {
             title: "Requests waited longer than their client",
             explanation: format!(

@@ -113,6 +113,8 @@ pub struct Recording {
     pub fault_s: f64,
     /// When the region had done its part, for example a failover. From then on the application could work.
     pub outage_end_s: f64,
+    /// The account has no instance or load balancer, so no request is lost on its way to the application.
+    pub is_outside_region: bool,
     /// When the recording was taken.
     pub end_s: f64,
 }

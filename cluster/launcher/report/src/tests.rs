@@ -52,6 +52,15 @@ fn titles(evaluation: &Evaluation) -> Vec<&str> {
     evaluation.causes.iter().map(|cause| cause.title).collect()
 }
 
+#[test]
+fn an_application_outside_the_region_is_to_blame_for_requests_that_hang_in_a_zone_s_outage() {
+    let hung = |is_outside_region| {
+        let recording = record(Scenario::DatabaseFailover, |start_s| QUICK.filter(|_| start_s > FAULT_S + 1.0));
+        crate::Analysis::new(Scenario::ZonePower, &Recording { is_outside_region, ..recording }).hung
+    };
+    assert_eq!([hung(true), hung(false)], [6, 0]);
+}
+
 /// Retries for `retries_s`, behind a load balancer with an idle timeout of 60 s.
 fn retrying(retries_s: f64, start_s: f64) -> Response {
     match (OUTAGE_END_S - start_s).max(0.0) + 0.01 {
@@ -90,7 +99,9 @@ fn applications_that_wait_or_fail_quickly_pass_without_waiting_for_the_limit() {
     let quick =
         evaluate(Scenario::DatabaseFailover, |start_s| retrying(if start_s < 4.0 { 35.0 } else { 0.1 }, start_s));
     assert_eq!(titles(&quick), [GAVE_UP, titles(&patient)[0]]);
-    for evaluation in [patient, quick] {
+    let without_zone = evaluate(Scenario::ZonePower, |start_s| retrying(150.0, start_s));
+    assert_eq!(titles(&without_zone), titles(&patient));
+    for evaluation in [patient, quick, without_zone] {
         assert!(evaluation.violations.is_empty() && evaluation.recording.end_s < 97.0);
     }
 }
