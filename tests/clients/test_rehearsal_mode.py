@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from rehearsal_lab import new_account
 
-from breakwater import ApiError, Client, wait_for
+from breakwater import ApiError, Client, wait_for  # isort: skip
 
 TRUST = json.dumps({"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": "ec2.amazonaws.com"}}})
 

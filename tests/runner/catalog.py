@@ -12,10 +12,12 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 # Each is a function of `step`, except for `share`.
 PARTS = """format lints dependencies units clients console terraform observability javascript manual histories databases broken
-    slow-link redis-suite released upgrade plugin bugs rehearsed example package checkout article image containers share""".split()
+    slow-link redis-suite released upgrade plugin bugs rehearsed example package checkout article image containers
+    share""".split()
 # They run while the code compiles, and their failure ends the run.
 CHECKS = ("format", "lints", "dependencies")
-LONG_PARTS = ("terraform", "broken", "slow-link", "redis-suite", "rehearsed", "example", "package", "checkout", "article", "image")
+LONG_PARTS = ("terraform", "broken", "slow-link", "redis-suite", "rehearsed", "example", "package", "checkout", "article",
+    "image")
 DOCKER_PARTS = ("image", "containers")
 # They exit with 3 if they lack Docker or root's rights.
 SKIPPABLE_PARTS = ("example", "package", "checkout", *DOCKER_PARTS)

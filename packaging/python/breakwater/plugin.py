@@ -43,7 +43,7 @@ def _rehearse(request: pytest.FixtureRequest, account: Account, *behaviours: str
     """The run's scale and seed apply unless `options` has others."""
     __tracebackhide__ = True
     scale, seed = _setting(request.config, "scale"), _setting(request.config, "seed")
-    defaults = {"scale": scale and float(scale), "seed": seed and int(seed)}
+    defaults: dict[str, Any] = {"scale": float(scale) if scale else None, "seed": int(seed) if seed else None}
     return account.rehearsal(*behaviours, **(defaults | options))
 
 

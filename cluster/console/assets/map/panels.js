@@ -44,6 +44,7 @@ const MapPanels = (() => {
       message && html("p", {class: "bad", role: "alert"}, html("b", {}, "Not done"), message),
       region.rehearsals?.length > 0 && notice("rehearsal", "Rehearsal", region.rehearsals.slice(0, NAMES_MAX).map(text => html("span", {}, text)),
         region.rehearsals.length > NAMES_MAX && `and ${region.rehearsals.length - NAMES_MAX} more`),
+      (region.scenarios ?? []).map(text => notice("warn scenario", "Scenario", text)),
       (region.api_faults ?? []).map(fault => notice("warn api", "API fault", `${fault.text} (${fault.source})`)),
       alarms.length > 0 && notice("bad alarms", "In alarm", alarms.slice(0, 5).map(alarm), alarms.length > 5 && `and ${alarms.length - 5} more`),
       region.has_controller === false && notice("controller", "No buttons",

@@ -134,7 +134,9 @@ pub fn region(view: &View, visible: &[&Resource], permissions: &Permissions<'_>)
     let switches =
         view.rehearsals.iter().filter(|it| permissions.sees_hosts || it.account.as_ref().is_none_or(|id| id == own));
     let rehearsals: Vec<String> = switches.map(ToString::to_string).collect();
-    let mut region = json!({"zones": zones, "resources": resources, "rehearsals": rehearsals});
+    let scenarios = view.impairments.iter().filter(|it| permissions.sees_hosts || it.account.as_ref() == Some(own));
+    let scenarios: Vec<String> = scenarios.map(ToString::to_string).collect();
+    let mut region = json!({"zones": zones, "resources": resources, "rehearsals": rehearsals, "scenarios": scenarios});
     if permissions.sees_hosts {
         let host = |host: &Host| {
             let reported =

@@ -206,7 +206,9 @@ impl Inventory {
         });
         let cache = self.caches.iter().find(|now| {
             let is_complete = now.is_available && now.nodes.iter().all(|node| node.role != "unavailable");
-            !is_complete && initial.caches.iter().any(|then| then.name == now.name && then.is_available)
+            let is_worse =
+                |then: &Cache| !is_complete || then.node("replica").is_some() && now.node("replica").is_none();
+            initial.caches.iter().any(|then| then.name == now.name && then.is_available && is_worse(then))
         });
         let group = self.target_groups.iter().filter(|_| needs_targets).find(|now| {
             // Auto Scaling may have removed targets, and two are enough to lose one.

@@ -13,6 +13,7 @@ use tokio::time::MissedTickBehavior;
 
 /// This many HTTP requests stay open after their timeout. They show whether the application is slow or hangs.
 pub const OVERDUE_MAX: usize = 256;
+const OVERDUE_COMMANDS_MAX: usize = 16;
 /// How much of a response or of a program's output is examined.
 pub const MESSAGE_BYTES_MAX: usize = 4_096;
 
@@ -109,7 +110,11 @@ impl Load {
             settings: settings.clone(),
             started: Instant::now(),
             recording: Mutex::new(Recording { timeout_s: settings.timeout.as_secs_f64(), ..Recording::default() }),
-            overdue: Semaphore::new(if matches!(settings.probe, Probe::Http(_)) { OVERDUE_MAX } else { 0 }),
+            overdue: Semaphore::new(if matches!(settings.probe, Probe::Http(_)) {
+                OVERDUE_MAX
+            } else {
+                OVERDUE_COMMANDS_MAX
+            }),
         });
         Load { task: runtime.spawn(shared.clone().generate()), shared }
     }

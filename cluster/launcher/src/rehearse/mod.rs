@@ -57,6 +57,7 @@ pub const NOT_RUN_CODE: u8 = 2;
 const DURATION_S: f64 = 20.0;
 const DURATION_S_MIN: f64 = 3.0;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const NOT_SELECTED: &str = "not selected";
 const PENDING: &str = "the rehearsal hasn't reached this scenario";
 
 /// Which scenarios run, and how.
@@ -116,6 +117,9 @@ pub fn account_of(region: &Region, credentials: Credentials) -> Result<AccountId
 
 impl<'a> Survey<'a> {
     pub fn take(region: &'a Region, credentials: Credentials, selection: Selection) -> Result<Survey<'a>> {
+        if let Some(both) = selection.only.iter().find(|scenario| selection.skip.contains(scenario)) {
+            return Err(anyhow!("{both} is named by both --only and --skip"));
+        }
         let account = account_of(region, credentials.clone())?;
         let api = Api(region.client(credentials));
         let admin = Api(region.client(region.admin()?.into()));
@@ -145,7 +149,7 @@ impl<'a> Survey<'a> {
         let Selection { only, skip, duration_s, .. } = &self.selection;
         let is_named = only.contains(&scenario);
         if skip.contains(&scenario) || !only.is_empty() && !is_named {
-            return Err(Outcome::Skipped("not selected".to_owned()));
+            return Err(Outcome::Skipped(NOT_SELECTED.to_owned()));
         }
         let planner = Planner {
             inventory,
@@ -201,7 +205,11 @@ impl Session<'_> {
                 entry.outcome = Outcome::NotRun(format!("{error:#}"));
             }
         }
-        for entry in report.entries.iter().filter(|entry| !matches!(entry.outcome, Outcome::Evaluated(_))) {
+        let needs_line = |entry: &&Entry| match &entry.outcome {
+            Outcome::Evaluated(_) => false,
+            Outcome::Skipped(reason) | Outcome::NotRun(reason) => reason != NOT_SELECTED,
+        };
+        for entry in report.entries.iter().filter(needs_line) {
             show(entry.text().trim_end());
         }
         let saved = self.save(&mut report);
@@ -268,6 +276,10 @@ impl Session<'_> {
             }
             self.save(report)?;
         }
+        // Otherwise the next rehearsal would skip the scenarios of a database or cache that still lacks its standby.
+        if let Err(error) = self.ready_inventory("restoring", false) {
+            progress(&format!("the account isn't restored yet: {error:#}"));
+        }
         Ok(())
     }
 
@@ -279,7 +291,8 @@ impl Session<'_> {
             self.revive(true, &mut entry.notes)?;
             *is_stuck = false;
         }
-        let plan = match self.survey.plan(scenario, &self.ready_inventory(scenario)?) {
+        let needs_targets = matches!(scenario, Scenario::InstanceLoss | Scenario::ZonePower);
+        let plan = match self.survey.plan(scenario, &self.ready_inventory(scenario.name(), needs_targets)?) {
             Ok(plan) => plan,
             Err(outcome) => return Ok(outcome),
         };

@@ -63,8 +63,7 @@ impl Session<'_> {
     }
 
     /// Waits until the region has repaired what earlier faults have broken.
-    pub fn ready_inventory(&self, scenario: Scenario) -> Result<Inventory> {
-        let needs_targets = matches!(scenario, Scenario::InstanceLoss | Scenario::ZonePower);
+    pub fn ready_inventory(&self, step: &str, needs_targets: bool) -> Result<Inventory> {
         let deadline = Instant::now() + RESOURCES_TIMEOUT;
         let mut reported = None;
         loop {
@@ -74,7 +73,7 @@ impl Session<'_> {
                 bail!("waited {} s in vain for {awaited}", RESOURCES_TIMEOUT.as_secs());
             }
             if reported.as_ref() != Some(&awaited) {
-                progress(&format!("{scenario}: waiting for {awaited}"));
+                progress(&format!("{step}: waiting for {awaited}"));
                 reported = Some(awaited);
             }
             self.interrupt.sleep(RESOURCES_POLL_INTERVAL)?;
@@ -149,6 +148,8 @@ impl Session<'_> {
         {
             let mut recording = load.recording();
             recording.fault_s = fault_s;
+            let Inventory { instances, balancers, .. } = &self.survey.initial;
+            recording.is_outside_region = instances.is_empty() && balancers.is_empty();
             recording.outage_end_s = fault_s.max(recording.end_s - (unix_s() - end_unix_s));
         }
         loop {
