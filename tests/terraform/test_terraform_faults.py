@@ -30,7 +30,8 @@ def test_items_are_created_although_a_share_of_puts_fails(tmp_path):
     try:
         terraform.call("apply", "-auto-approve")
         assert "InternalServerError" in log.read_text()
-        assert session.client("dynamodb").scan(TableName=terraform.name, ConsistentRead=True)["Count"] == 40
+        pages = session.client("dynamodb").get_paginator("scan").paginate(TableName=terraform.name, ConsistentRead=True)
+        assert sum(page["Count"] for page in pages) == 40
         terraform.assert_no_difference(changed=False)
     finally:
         chaos("clear", re.search(r"clear (\w+)", output)[1])

@@ -35,6 +35,8 @@ def check_caching(dax: Any, dynamodb: Any) -> None:
     cached_s, direct_s = (statistics.median(column) for column in zip(*times, strict=True))
     passed(f"GetItem takes {milliseconds(cached_s)} from DAX, and {milliseconds(direct_s)} from DynamoDB.")
 
+    # A node would cache a stale result of the query.
+    wait_for("every replica to have the item", lambda: all(dynamodb.query(**QUERY)["Items"] for _ in range(READS)))
     # Each node has its own cache, and the client chooses a node for each request.
     for _ in range(READS):
         dax.query(**QUERY)

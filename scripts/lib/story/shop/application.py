@@ -27,6 +27,8 @@ from werkzeug.exceptions import HTTPException
 
 BACKENDS_INTERVAL_S = 2
 CACHE_TTL_S = 300
+# At AWS the connections to a lost server go silent, and only such timeouts end them.
+TIMEOUTS = "connect_timeout=5&tcp_user_timeout=10000&keepalives_idle=5&keepalives_interval=2&keepalives_count=3"
 BESTSELLERS = """
     SELECT name, sum(quantity * cents / 100.0)::float AS revenue FROM sales JOIN products ON id = product
     GROUP BY name ORDER BY revenue DESC LIMIT 5
@@ -80,7 +82,7 @@ def login() -> dict[str, str]:
 
 
 def connect(address: str) -> psycopg.Connection[Any]:
-    url = f"postgresql://{address}/shop?sslmode=require&connect_timeout=5"
+    url = f"postgresql://{address}/shop?sslmode=require&{TIMEOUTS}"
     try:
         return psycopg.connect(url, user=login()["username"], password=login()["password"], autocommit=True)
     except psycopg.OperationalError as error:
@@ -91,7 +93,7 @@ def connect(address: str) -> psycopg.Connection[Any]:
 
 
 def execute(address: str, statement: str, *values: Any) -> psycopg.Cursor[Any]:
-    """A failover closes connections, so the statement may be sent again on a new one. It must be idempotent."""
+    """A failover breaks connections, so the statement may be sent again on a new one. It must be idempotent."""
     open_connections = vars(connections)
     if address in open_connections:
         try:
