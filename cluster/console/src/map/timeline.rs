@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_events_share_a_row_and_owners_see_only_their_own() {
+    fn similar_events_share_a_row() {
         let mut events = vec![event(0, EventKind::HostDown, &["x"]), event(1, EventKind::Election, &["t0"])];
         events.push(event(2, EventKind::HostDown, &["y"]));
         events.extend((1..300).map(|n| event(2 + n, EventKind::Election, &[&format!("t{n}")])));
@@ -193,9 +193,7 @@ mod tests {
             "300 partitions of 300 tables elected leaders",
             "2 hosts in az-b stopped responding",
         ];
-        assert_eq!(texts(rows(&events, &[], &[], true)), all);
-        let own = Resource::new("t7".to_owned(), breakwater_topology::model::Category::Table, "t7".to_owned(), None);
-        assert_eq!(texts(rows(&events, &[], &[&own], false)), ["Election t7"]);
+        assert_eq!(texts(rows(&events, &[])), all);
     }
 
     #[test]
