@@ -15,7 +15,7 @@ const DATABASE_LAGS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duratio
 const CACHE_LAGS: RangeInclusive<Duration> = Duration::from_millis(200)..=Duration::from_millis(800);
 /// A Redis replica drops a link that is silent for 5 s.
 const CACHE_LAG_MAX: Duration = Duration::from_secs(2);
-/// DynamoDB's guide promises "usually within one second or less".
+/// At AWS, DynamoDB's replicas are usually less than a second behind.
 const TABLE_LAGS: RangeInclusive<Duration> = Duration::from_millis(200)..=Duration::from_millis(800);
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     fn account(digit: char) -> AccountId {
-        AccountId::new(&digit.to_string().repeat(12)).unwrap()
+        AccountId::new(digit.to_string().repeat(12)).unwrap()
     }
 
     fn switch(account: Option<AccountId>, behaviours: Behaviours, started_unix_ms: i64) -> Rehearsal {

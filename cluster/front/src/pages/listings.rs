@@ -34,17 +34,14 @@ const IAM: &[&str] =
     &["GetAccountAuthorizationDetails", "ListGroups", "ListInstanceProfiles", "ListPolicies", "ListRoles", "ListUsers"];
 
 const LISTINGS: &[Listing] = &[
-    // "The response might contain fewer keys but will never contain more."
+    // The references of S3, IAM and KMS allow fewer items than the limit.
     truncated("s3", &["ListObjectsV2"], "MaxKeys", "ContinuationToken"),
     truncated("s3", &["ListObjects"], "MaxKeys", "Marker"),
     truncated("s3", &["ListObjectVersions"], "MaxKeys", "KeyMarker"),
-    // "IAM might return fewer results, even when there are more results available."
     truncated("iam", IAM, "MaxItems", "Marker"),
-    // "KMS does not return more than the specified number of items, but it might return fewer."
     Listing { more: "Truncated", ..truncated("kms", &["ListAliases", "ListKeys"], "Limit", "Marker") },
-    // A token "can occur even when the response includes no values at all".
+    // Those of Secrets Manager and Systems Manager also allow an empty page with a token.
     with_next_token("secretsmanager", &["ListSecrets"]),
-    // "The number of items returned, however, can be between zero and the value of MaxResults."
     with_next_token("ssm", &["DescribeParameters", "GetParametersByPath"]),
     // Without MaxResults, EC2 returns everything.
     with_next_token("ec2", &[]),
