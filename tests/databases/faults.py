@@ -1,5 +1,6 @@
 """Faults of databases, by seed, and what they may not do: lose a commit that was acknowledged."""
 
+import http.client
 import itertools
 import json
 import os
@@ -10,8 +11,9 @@ import subprocess
 import sys
 import threading
 import time
+import tomllib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import boto3
@@ -63,6 +65,15 @@ def pair() -> tuple[str, str] | None:
 def address(host: str) -> str:
     lines = (HOSTS / host / "node.toml").read_text().splitlines()
     return next(line for line in lines if line.startswith("address = ")).split('"')[1]
+
+
+def decided_pair() -> tuple[str, str | None]:
+    """As the control store has them. In rehearsal mode the API reports a new primary only after its promotion."""
+    settings = tomllib.loads((HOSTS / CONTROL[0] / "node.toml").read_text())
+    with closing(http.client.HTTPConnection(settings["address"], settings["metrics_port"], timeout=10)) as connection:
+        connection.request("GET", "/status?routes")
+        routes = json.load(connection.getresponse())["databases"]
+    return next((route["primary"], route["standby"]) for route in routes if route.get("instance") == NAME)
 
 
 def to_servers() -> str:
@@ -304,7 +315,7 @@ def damage_wal(primary: str, standby: str, is_requested: bool) -> None:
         else:
             breakwater("chaos", "kill", primary)
         # Replay that resumes earlier would find the damage before the failover is decided.
-        wait_for("the standby is chosen or dropped", lambda: pair() != (primary, standby))
+        wait_for("the standby is chosen or dropped", lambda: decided_pair() != (primary, standby))
     finally:
         with suppress(ProcessLookupError):
             os.kill(startup, signal.SIGCONT)
