@@ -5,10 +5,14 @@ use crate::instances::InstanceDetails;
 use crate::store::DECODED_RECORDS;
 use breakwater_compute_contract::Failure;
 use breakwater_compute_contract::credentials::{CredentialsRequest, RoleCredentials};
-use breakwater_compute_contract::instances::{Instance, InstanceState, MetadataOptions};
+use breakwater_compute_contract::instances::{HOSTS, HostReport, Instance, InstanceState, MetadataOptions};
+use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume, VolumeSource, VolumeState};
 use breakwater_kms_contract::{Keys, KmsNodes, record};
+use breakwater_meta::records::{NodeRecord, node_key, to_stored};
+use breakwater_meta::{Op, Txn};
 use breakwater_resources::Blob;
 use breakwater_service_testkit::TestNode;
+use breakwater_types::NodeKind;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -63,6 +67,28 @@ impl Fixture {
                 return (items, DECODED_RECORDS.get() - before);
             }
             request["NextToken"] = page["NextToken"].clone();
+        }
+    }
+
+    /// Registers the host of the stored instances.
+    async fn add_host(&self, memory_mib: u64) {
+        let platform = &self.node.platform;
+        let node = NodeRecord {
+            name: "compute-a".parse().unwrap(),
+            kind: NodeKind::Compute,
+            zone: "az-a".parse().ok(),
+            rpc: ([127, 0, 0, 1], 1).into(),
+            raft_id: 1,
+        };
+        let report = HostReport { memory_mib, vcpus: 16, problem: None };
+        let success = vec![
+            Op::put(node_key(&node.name), to_stored(&node).unwrap()),
+            Op::put([HOSTS, b"compute-a"].concat(), to_stored(&report).unwrap()),
+        ];
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let revision = platform.meta.txn(Txn { success, ..Txn::default() }, deadline).await.unwrap().revision;
+        for mirror in [&platform.nodes, &self.ctx.view.mirror] {
+            assert!(mirror.wait_for(revision, deadline).await);
         }
     }
 
@@ -214,18 +240,51 @@ async fn a_new_leader_starts_only_the_instances_that_a_power_interruption_has_st
     use crate::instances::impairments::FollowPowerInterruptions;
     use breakwater_compute_contract::instances::{POWER_LOSS, StateReason};
     let fixture = Fixture::start().await;
-    fixture.store_instances(3).await;
+    fixture.store_instances(5).await;
+    fixture.add_host(1_024).await;
     let account = &fixture.node.scope.account;
     let deadline = Instant::now() + Duration::from_secs(60);
+    // The second is stopped by its owner, the third has no root volume, the fourth finds no room, and the last had power.
     let marked = fixture.ctx.transact(account, deadline, |store| {
         let reason = Some(StateReason { code: POWER_LOSS.to_owned(), message: String::new() });
-        let mut instances = store.all::<Instance>()?.into_iter().take(2);
-        instances.try_for_each(|instance| store.put(&Instance { reason: reason.clone(), ..instance }))
+        for (position, instance) in store.all::<Instance>()?.into_iter().take(4).enumerate() {
+            if position != 2 {
+                store.put(&root_volume(&instance))?;
+            }
+            store.put(&Instance { reason: reason.clone(), ..instance })?;
+        }
+        Ok(())
     });
     marked.await.unwrap();
     fixture.call("StopInstances", json!({"InstanceIds": [format!("i-{:017x}", 2)]})).await;
     fixture.node.run_once(&FollowPowerInterruptions::new(&fixture.ctx)).await.unwrap();
     let instances = fixture.ctx.read(account, deadline).await.unwrap().all::<Instance>().unwrap();
-    let states: Vec<InstanceState> = instances.iter().map(|instance| instance.state).collect();
-    assert_eq!(states, [InstanceState::Pending, InstanceState::Stopped, InstanceState::Stopped]);
+    assert_eq!(instances[0].state, InstanceState::Pending);
+    assert!(instances[1..].iter().all(|instance| instance.state == InstanceState::Stopped));
+    let reasons = instances[2..4].iter().map(|instance| instance.reason.as_ref().unwrap().code.as_str());
+    assert_eq!(Vec::from_iter(reasons), ["Client.InvalidParameterValue", "Server.InsufficientInstanceCapacity"]);
+}
+
+fn root_volume(instance: &Instance) -> Volume {
+    let attachment = Attachment {
+        id: instance.id.clone(),
+        instance_id: instance.id.clone(),
+        device: instance.root_device.clone(),
+        state: AttachmentState::Attached,
+        delete_on_termination: true,
+        attached_unix_ms: 0,
+    };
+    Volume {
+        id: instance.id.replace("i-", "vol-"),
+        account: instance.account.clone(),
+        host: instance.host.clone(),
+        zone: instance.zone.clone(),
+        size_gib: 8,
+        actual_gib: 8,
+        state: VolumeState::Ready,
+        source: VolumeSource::BaseImage,
+        encryption: None,
+        attachment: Some(attachment),
+        created_unix_ms: 0,
+    }
 }
