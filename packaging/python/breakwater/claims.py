@@ -38,7 +38,9 @@ def lock(name: str, what: str, timeout: float) -> socket.socket:
 
 def claim_ports(first_offset: int) -> tuple[int, list[socket.socket]]:
     """Returns a port offset, and the locks that keep other test runs away from its ports."""
-    for offset in range(first_offset, OFFSET_MAX + 1, BLOCK_SIZE):
+    # High offsets lie among the kernel's source ports, of which a busy machine may use some in every range.
+    lower = range(min(first_offset, OFFSET_MAX) - BLOCK_SIZE, FIRST_OFFSET - 1, -BLOCK_SIZE)
+    for offset in [*range(first_offset, OFFSET_MAX + 1, BLOCK_SIZE), *lower]:
         ports = [port + offset for ports in PORT_RANGES for port in ports]
         blocks = {port // BLOCK_SIZE for port in ports}
         locks = [acquired for block in blocks if (acquired := try_lock(f"ports/{block}"))]
@@ -46,7 +48,8 @@ def claim_ports(first_offset: int) -> tuple[int, list[socket.socket]]:
             return offset, locks
         for acquired in locks:
             acquired.close()
-    raise BreakwaterError(f"There are no free ports for a region at the offsets from {first_offset} to {OFFSET_MAX}.")
+    lowest = min(first_offset, FIRST_OFFSET)
+    raise BreakwaterError(f"There are no free ports for a region at the offsets from {lowest} to {OFFSET_MAX}.")
 
 
 def _is_free(port: int) -> bool:
