@@ -54,7 +54,7 @@ impl Mode {
     }
 }
 
-/// Tells for each account whether its resources have names.
+/// Determines for each account whether its resources have names.
 pub struct Naming<'a> {
     pub rehearsals: &'a Rehearsals,
     pub accounts: Vec<NamedAccount>,

@@ -1,6 +1,6 @@
 //! Makes replicas lag in rehearsal mode, by routing replication through the primary's [`Relay`].
 //!
-//! A replica moves to the relay and back with a partial resynchronization. Without cluster mode it is told the port. In
+//! A replica moves to the relay and back with a partial resynchronization. Without cluster mode it is given the port. In
 //! cluster mode it follows the port that its primary announces.
 
 use super::{Member, Role};

@@ -1,4 +1,4 @@
-//! Tells a server's own close of a connection from the death of its host, whose kernel closes connections too.
+//! Distinguishes a server's own close of a connection from the death of its host, whose kernel closes connections too.
 
 use super::ATTEMPT_TIMEOUT;
 use crate::status_page;
