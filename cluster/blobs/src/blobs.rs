@@ -93,6 +93,8 @@ pub struct Blobs {
     /// Whether the last attempts to repair all failed.
     pub(crate) is_repair_stalled: AtomicBool,
     pub(crate) in_use: Arc<InUse>,
+    /// Each running backup has a clone.
+    pub(crate) holds: Arc<()>,
     nodes: Arc<Mirror>,
     pub(crate) holders: Vec<NodeName>,
 }
@@ -138,6 +140,7 @@ impl Blobs {
             is_behind: AtomicBool::new(false),
             is_repair_stalled: AtomicBool::new(false),
             in_use: Arc::default(),
+            holds: Arc::default(),
             nodes,
             holders,
         });

@@ -77,7 +77,7 @@ pub(crate) async fn remove_unnamed(blobs: &Blobs, checked: Vec<(ChunkId, bool)>)
     // A blob that was deleted during the check may still be read, so its chunks wait again.
     blobs.catalogue.catch_up();
     let removals = checked.into_iter().map(|(id, is_named)| async move {
-        let is_due = blobs.backlog.lock().take_if_due(id);
+        let is_due = !blobs.is_collection_held() && blobs.backlog.lock().take_if_due(id);
         if is_due && !is_named {
             blobs.chunks.remove(id).await.inspect_err(|_| blobs.backlog.lock().needs_sweep = true)?;
         }

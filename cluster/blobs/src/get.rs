@@ -108,7 +108,12 @@ impl Blobs {
         Ok(self.read_chunk(&blob.key, chunk, deadline).await?.slice(within))
     }
 
-    async fn read_chunk(&self, blob: &Bytes, chunk: ChunkRef, deadline: Instant) -> Result<Bytes, BlobError> {
+    pub(crate) async fn read_chunk(
+        &self,
+        blob: &Bytes,
+        chunk: ChunkRef,
+        deadline: Instant,
+    ) -> Result<Bytes, BlobError> {
         let local_deadline = deadline.min(Instant::now() + LOCAL_READ_TIMEOUT);
         let local = tokio::time::timeout_at(local_deadline, self.chunks.read(chunk)).await;
         let local_failure = match local.unwrap_or_else(|_| Read::Busy("the disk is slow".to_owned())) {

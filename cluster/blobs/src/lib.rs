@@ -23,6 +23,7 @@
 //! Start reading at [`Blobs::put`]; [`placement`] is who holds what, [`upkeep`] the pure part of what is done behind the
 //! scenes.
 
+pub mod backup;
 mod blobs;
 mod bulk;
 mod catalogue;

@@ -112,6 +112,8 @@ pub struct Groups {
     groups: RwLock<HashMap<GroupId, Arc<Group>>>,
     pub(crate) proposals: Arc<AtomicU64>,
     woken: Arc<Notify>,
+    /// Replicas share it while they apply a batch; see [`Groups::pause`].
+    pub(crate) applying: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Groups {
@@ -133,6 +135,7 @@ impl Groups {
             groups: RwLock::default(),
             proposals: Arc::default(),
             woken: Arc::default(),
+            applying: Arc::default(),
         });
         transport.register(Kind::Raft, peers, Arc::new(Messages(groups.clone())));
         transport.register_upload(Kind::Snapshot, peers, Arc::new(Messages(groups.clone())));
@@ -158,7 +161,7 @@ impl Groups {
     }
 
     /// Durably assigns the group's place in the store to a member. Fails if it holds the data of another.
-    async fn claim(&self, id: GroupId, member: RaftNodeId) -> io::Result<()> {
+    pub(crate) async fn claim(&self, id: GroupId, member: RaftNodeId) -> io::Result<()> {
         match self.stored_member(id).map_err(io_error)? {
             Some(stored) if stored != member => Err(io::Error::other(format!("holds the data of member {stored}"))),
             None if member != self.me => {
@@ -274,7 +277,8 @@ impl Groups {
             lacks_quorum: lacks_quorum.clone(),
         };
         let log = GroupLog::new(id, self.log.clone());
-        let raft = Raft::new(member, config, network, log.clone(), Machine { state: state.clone() })
+        let machine = Machine { applying: self.applying.clone(), state: state.clone() };
+        let raft = Raft::new(member, config, network, log.clone(), machine)
             .await
             .map_err(|e| StartError::Raft(id, e.to_string()))?;
         if founders.contains_key(&member) {

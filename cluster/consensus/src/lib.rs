@@ -23,6 +23,7 @@ mod elections;
 mod group;
 mod groups;
 mod heartbeats;
+mod image;
 mod keys;
 mod log;
 mod machine;
@@ -39,6 +40,7 @@ mod upload;
 
 pub use group::{Group, GroupStatus, Lead, LeaderHint, MemberStatus, ProposeError, ReadError};
 pub use groups::{Groups, Settings, StartError, raft_id_of};
+pub use image::Image;
 pub use keys::KeyPrefix;
 pub use machine::{Applying, StateMachine};
 pub use member::{FirstId, Member, OpenError, Place};

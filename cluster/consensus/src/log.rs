@@ -17,6 +17,7 @@ const META_VOTE: u8 = 1;
 const META_COMMITTED: u8 = 2;
 const META_PURGED: u8 = 3;
 const FORMAT: u8 = 1;
+const APPEND_ENTRIES_MAX: usize = 64;
 /// Entries read at once for one follower. Bounds the memory of a replica that catches up, and how long heartbeats wait
 /// behind entries on the same connection: 40 ms at 200 Mbit/s.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -77,6 +78,10 @@ pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Bytes> {
         }
     }
     Ok(out.freeze())
+}
+
+fn stored_entry(entry: &Entry) -> io::Result<LogEntry> {
+    Ok(LogEntry { index: entry.log_id.index + 1, term: entry.log_id.leader_id.term, payload: encode_entry(entry)? })
 }
 
 pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> io::Result<Entry> {
@@ -159,6 +164,15 @@ impl GroupLog {
             }),
         );
         rx.await.map_err(|_| io::Error::other("the log writer has stopped"))?.map_err(io_error)
+    }
+
+    /// Appends to the log of a replica that isn't running.
+    pub(crate) async fn append_synced(&self, entries: &[Entry]) -> io::Result<()> {
+        for batch in entries.chunks(APPEND_ENTRIES_MAX) {
+            let stored = batch.iter().map(stored_entry).collect::<io::Result<_>>()?;
+            self.finished(|store, done| store.append(self.group, stored, done)).await?;
+        }
+        Ok(())
     }
 
     fn record<T: serde::de::DeserializeOwned>(&self, key: u8) -> io::Result<Option<T>> {
@@ -266,11 +280,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             {
                 breakwater_transport::event_in(&command.traceparent, "raft.append", self.group.0);
             }
-            encoded.push(LogEntry {
-                index: entry.log_id.index + 1,
-                term: entry.log_id.leader_id.term,
-                payload: encode_entry(&entry)?,
-            });
+            encoded.push(stored_entry(&entry)?);
         }
         let end = encoded.last().map(|entry| entry.index);
         self.store.append(self.group, encoded, Box::new(move |result| callback.io_completed(result.map_err(io_error))));

@@ -54,18 +54,26 @@ pub trait StateMachine: Send + Sync + 'static {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct AppliedRecord {
-    log_id: Option<LogId>,
-    membership: StoredMembership,
+pub(crate) struct AppliedRecord {
+    pub(crate) log_id: Option<LogId>,
+    pub(crate) membership: StoredMembership,
 }
 
-fn encode_applied(record: &AppliedRecord) -> io::Result<Vec<u8>> {
+pub(crate) fn encode_applied(record: &AppliedRecord) -> io::Result<Vec<u8>> {
     let mut out = vec![FORMAT];
     out.extend(postcard::to_allocvec(record).map_err(io::Error::other)?);
     Ok(out)
 }
 
-fn decode_applied(bytes: &[u8]) -> io::Result<AppliedRecord> {
+pub(crate) fn decode_generation(pointer: Option<Bytes>) -> io::Result<u32> {
+    match pointer.as_deref() {
+        None => Ok(0),
+        Some(&[FORMAT, a, b, c, d]) => Ok(u32::from_be_bytes([a, b, c, d])),
+        Some(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "the generation pointer is damaged")),
+    }
+}
+
+pub(crate) fn decode_applied(bytes: &[u8]) -> io::Result<AppliedRecord> {
     match bytes.split_first() {
         Some((&FORMAT, rest)) => {
             postcard::from_bytes(rest).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))
@@ -86,13 +94,7 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn open(group: GroupId, store: Arc<dyn Engine>, app: Arc<dyn StateMachine>) -> io::Result<Arc<Self>> {
-        let generation = match store.get(&pointer(group)).map_err(io_error)? {
-            None => 0,
-            Some(bytes) => match <[u8; 5]>::try_from(&bytes[..]) {
-                Ok([FORMAT, a, b, c, d]) => u32::from_be_bytes([a, b, c, d]),
-                _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "the generation pointer is damaged")),
-            },
-        };
+        let generation = decode_generation(store.get(&pointer(group)).map_err(io_error)?)?;
         let prefix = KeyPrefix::new(group, generation);
         let applied = match store.get(&prefix.applied()).map_err(io_error)? {
             None => AppliedRecord::default(),
@@ -174,6 +176,7 @@ impl State {
 }
 
 pub(crate) struct Machine {
+    pub(crate) applying: Arc<tokio::sync::RwLock<()>>,
     pub(crate) state: Arc<State>,
 }
 
@@ -211,6 +214,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut next = entries.next().await;
         while let Some(first) = next.take() {
+            let applying = self.applying.read().await;
             let prefix = self.state.prefix();
             let mut batch = Batch::default();
             let mut replies = Vec::new();
@@ -250,6 +254,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let index = applied.log_id.map_or(0, |id| id.index);
             batch.put(prefix.applied(), encode_applied(&applied)?);
             self.write(&batch, applied, index).await?;
+            drop(applying);
             for (responder, reply) in replies {
                 responder.send(reply);
             }

@@ -119,6 +119,12 @@ pub enum FirstId {
 }
 
 impl Member {
+    /// Gives an empty disk the id of the one whose replicas will be restored onto it.
+    pub fn assign_id(data_dir: &Path, identity_dir: &Path, id: RaftNodeId) -> Result<(), OpenError> {
+        write_synced(&identity_dir.join(COUNT), "1\n")?;
+        write_synced(&data_dir.join(MARK), &format!("1 {id}\n"))
+    }
+
     /// The error that stopped the log or the store, such as a full disk. Only opening them again tells what is on the disk,
     /// so the node has to restart.
     pub fn failure(&self) -> Option<breakwater_storage::StorageError> {

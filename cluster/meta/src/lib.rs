@@ -20,6 +20,7 @@ pub mod bootstrap;
 pub mod client;
 mod cold;
 pub mod formats;
+pub mod image;
 mod kept;
 mod machine;
 mod metrics;

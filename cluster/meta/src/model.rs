@@ -115,6 +115,11 @@ pub(crate) enum Command {
     LeaseRevoke {
         id: LeaseId,
     },
+    /// Follows the loss of the log's end, so that no revision or lease id is used twice, and mirrors list again. From
+    /// format 9 on.
+    Skip {
+        count: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

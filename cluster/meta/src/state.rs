@@ -87,6 +87,15 @@ impl State {
                 changes.remembered = Some(self.remember(request_id, reply.clone()));
                 reply
             }
+            Command::Skip { count } => {
+                self.revision += count;
+                self.next_lease += count;
+                self.hot_revision = self.revision;
+                self.events_after = self.revision;
+                self.events.clear();
+                self.events_bytes = 0;
+                Reply::Done
+            }
             Command::LeaseRevoke { id } => {
                 if self.leases.remove(&id).is_some() {
                     changes.leases.insert(id, None);

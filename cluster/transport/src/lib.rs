@@ -80,10 +80,12 @@ pub enum Kind {
     Logs = 28,
     /// Invocations of functions, their code and their output. From format 9 on.
     Functions = 29,
+    /// How far a node's Raft logs reach. From format 9 on.
+    LogEnds = 30,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 24] = [
+    pub const ALL: [Kind; 25] = [
         Kind::Raft,
         Kind::Meta,
         Kind::Item,
@@ -108,6 +110,7 @@ impl Kind {
         Kind::Queues,
         Kind::Logs,
         Kind::Functions,
+        Kind::LogEnds,
     ];
 
     fn has_priority(self) -> bool {

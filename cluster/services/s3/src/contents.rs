@@ -89,6 +89,13 @@ fn blob_ranges(account: &AccountId, object: &Object, range: Range<u64>) -> BlobR
     Box::new(pieces.into_iter().flat_map(move |(piece, range)| piece.blob_ranges(account.clone(), range)))
 }
 
+impl Object {
+    /// The names of the blobs with its contents. `account` owns its bucket.
+    pub fn blobs(&self, account: &AccountId) -> impl Iterator<Item = String> {
+        blob_ranges(account, self, 0..self.bytes).map(|(name, _)| name)
+    }
+}
+
 /// An object that the caller may read.
 #[derive(Clone, Copy)]
 pub struct Readable<'a> {

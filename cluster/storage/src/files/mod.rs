@@ -120,6 +120,13 @@ impl SealedFiles {
         Ok(names)
     }
 
+    /// Whether the store in `dir`, which needn't be open, has the file in that shard or in the main folder.
+    pub fn exists(dir: &Path, shard: u8, name: &str) -> bool {
+        [format!("{SHARDS_DIR}/{shard:02x}"), FILES_DIR.to_owned()]
+            .iter()
+            .any(|folder| dir.join(folder).join(name).exists())
+    }
+
     /// The length of a file's contents, without reading them. None if there is no such file.
     pub fn length(&self, folder: Folder, name: &str) -> Result<Option<u64>, StorageError> {
         check_name(name)?;

@@ -25,7 +25,7 @@ async fn start_with_bucket() -> (TestNode, Arc<Context>, Bucket) {
         (platform.mirror(record::PREFIX), KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None));
     let keys = Keys::new(mirror, nodes, platform.meta.clone(), platform.region.clone(), platform.clock.clone());
     let (keys, settings) =
-        (Arc::new(keys), breakwater_sns::Settings { url: String::new(), smtp: None, sqs: None, ca_pem: vec![] });
+        (Arc::new(keys), breakwater_sns::Settings { url: String::new(), smtp: None, sqs: None, ca_file: None });
     let ctx = crate::start(platform, keys.clone(), breakwater_sns::start(platform, settings, keys).unwrap());
     node.invoke("s3", "CreateBucket", json!({"Bucket": "photos"})).await.unwrap();
     let bucket = node.get(&bucket_key("photos")).await.unwrap().unwrap();
