@@ -5,9 +5,8 @@
 
 use crate::IdentityError;
 use crate::ca::{CERTIFICATE_LIFE_S, new_request};
-use crate::credentials::{Credentials, anonymous_client};
+use crate::credentials::Credentials;
 use crate::files::file_error;
-use crate::grpc::connect;
 use crate::join::{Joining, load_ca};
 use crate::name::PeerIdentity;
 use breakwater_build::boxed;
@@ -51,10 +50,8 @@ impl Joining {
     pub async fn agent_credentials(&self) -> Arc<Credentials> {
         let mut pause = PAUSE_MIN;
         loop {
-            let made = self.certify_agent().await.and_then(|(certificate, key)| {
-                let ca_pem = self.ca_pem()?;
-                Credentials::new(&ca_pem, &certificate, &key, self.clock.clone())
-            });
+            let made =
+                self.certify_agent().await.and_then(|(certificate, key)| self.with_certificate(&certificate, &key));
             match made {
                 Ok(credentials) => return credentials,
                 Err(e) => tracing::debug!(error = %e, "no certificate for this host's agent yet"),
@@ -68,10 +65,10 @@ impl Joining {
     #[boxed]
     pub async fn keep_agent_renewed(self, credentials: Arc<Credentials>) {
         loop {
-            tokio::time::sleep(NAP).await;
+            let is_rotated = self.wait_for_rotation(&credentials, NAP).await;
             let left = credentials.not_after_s() - self.clock.unix_s();
             // More than a whole life left: the clock was moved back since.
-            if (CERTIFICATE_LIFE_S / 3..=CERTIFICATE_LIFE_S).contains(&left) {
+            if !is_rotated && (CERTIFICATE_LIFE_S / 3..=CERTIFICATE_LIFE_S).contains(&left) {
                 continue;
             }
             let renewed = self.certify_agent().await;
@@ -106,12 +103,11 @@ impl Joining {
         csr_pem: &str,
     ) -> Result<String, IdentityError> {
         let unreachable = |e: tonic::Status| IdentityError::Unreachable(e.to_string());
-        let ca_pem = self.ca_pem()?;
         // The node's own, whenever it has joined: it is never made here.
         let path = self.enrolment_path();
         std::fs::metadata(&path).map_err(file_error(&path))?;
         let enrolment = self.enrolment_key()?;
-        let mut client = JoinClient::new(connect(anonymous_client(&ca_pem, &self.clock)?, address, control).await?);
+        let mut client = JoinClient::new(self.connect(control, address).await?);
         let nonce = client.challenge(ChallengeRequest {}).await.map_err(unreachable)?.into_inner().nonce;
         let signature = enrolment.sign(&[PROOF, &nonce, csr_pem.as_bytes()].concat());
         let request = RenewRequest {

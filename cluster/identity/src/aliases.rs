@@ -7,13 +7,13 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
-/// It is issued when a client first asks for one of its names, and again after half of its life.
+/// It is issued when a client first asks for one of its names, and again after half of its life or a rotation of the CA.
 pub struct AliasCertificate {
     ca: Arc<Ca>,
     names: Vec<String>,
     clock: SharedClock,
-    /// With the time of its issue, in seconds since 1970.
-    current: Mutex<Option<(Arc<CertifiedKey>, i64)>>,
+    /// With the time of its issue, in seconds since 1970, and the certificate of its CA.
+    current: Mutex<Option<(Arc<CertifiedKey>, i64, String)>>,
 }
 
 impl std::fmt::Debug for AliasCertificate {
@@ -36,13 +36,15 @@ impl AliasCertificate {
     fn get(&self) -> Option<Arc<CertifiedKey>> {
         let now_s = self.clock.unix_s();
         let mut current = self.current.lock();
-        if !current.as_ref().is_some_and(|(_, issued_s)| (0..CERTIFICATE_LIFE_S / 2).contains(&(now_s - issued_s))) {
+        let signer = self.ca.signer_pem();
+        let is_recent = |issued_s: &i64| (0..CERTIFICATE_LIFE_S / 2).contains(&(now_s - issued_s));
+        if !current.as_ref().is_some_and(|(_, issued_s, issuer)| is_recent(issued_s) && *issuer == signer) {
             match self.ca.certify_server(&self.names) {
-                Ok(key) => *current = Some((Arc::new(key), now_s)),
+                Ok(key) => *current = Some((Arc::new(key), now_s, signer)),
                 Err(error) => tracing::warn!(%error, "failed to certify the front door's aliases, will retry"),
             }
         }
-        current.as_ref().map(|(key, _)| key.clone())
+        current.as_ref().map(|(key, ..)| key.clone())
     }
 }
 

@@ -1,16 +1,21 @@
 //! The cluster's certificate authority.
 
 use crate::IdentityError;
+use crate::admission::Admission;
 use crate::name::PeerIdentity;
+use crate::signer::{SEALED_CA_KEY, Signer};
+use arc_swap::ArcSwap;
 use breakwater_types::{NodeKind, SharedClock};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType,
 };
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{DnsName, PrivateKeyDer};
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
@@ -23,8 +28,9 @@ pub(crate) const BACKDATED_S: i64 = 300;
 /// Signs node certificates. Its key stands in memory on control nodes and with `init` only.
 pub struct Ca {
     certificate_pem: String,
-    issuer: Issuer<'static, KeyPair>,
-    key_pem: Zeroizing<String>,
+    signer: ArcSwap<Signer>,
+    /// The identity folder that it was loaded from.
+    dir: Option<PathBuf>,
     clock: SharedClock,
     front_names: Vec<SanType>,
 }
@@ -71,18 +77,34 @@ impl Ca {
         params.not_before = at(&clock, -BACKDATED_S)?;
         params.not_after = at(&clock, CA_LIFE_DAYS * 86_400)?;
         let certificate_pem = params.self_signed(&key).map_err(failed)?.pem();
-        let key_pem = Zeroizing::new(key.serialize_pem());
-        Self::load(certificate_pem, key_pem, clock)
+        Self::with_signer(Signer::new(&certificate_pem, &Zeroizing::new(key.serialize_pem()))?, None, clock)
     }
 
-    pub fn load(
-        certificate_pem: String,
-        key_pem: Zeroizing<String>,
-        clock: SharedClock,
-    ) -> Result<Self, IdentityError> {
-        let key = KeyPair::from_pem(&key_pem).map_err(failed)?;
-        let issuer = Issuer::from_ca_cert_pem(&certificate_pem, key).map_err(failed)?;
-        Ca { certificate_pem, issuer, key_pem, clock, front_names: Vec::new() }.with_front_names(&FRONT_NAMES)
+    pub(crate) fn load(dir: &Path, clock: SharedClock) -> Result<Self, IdentityError> {
+        Self::with_signer(Signer::read(dir)?, Some(dir.to_owned()), clock)
+    }
+
+    fn with_signer(signer: Signer, dir: Option<PathBuf>, clock: SharedClock) -> Result<Self, IdentityError> {
+        let certificate_pem = signer.certificate_pem.clone();
+        let signer = ArcSwap::from_pointee(signer);
+        Ca { certificate_pem, signer, dir, clock, front_names: Vec::new() }.with_front_names(&FRONT_NAMES)
+    }
+
+    fn signer(&self) -> Arc<Signer> {
+        if let Some(dir) = &self.dir
+            && std::fs::read(dir.join(SEALED_CA_KEY)).is_ok_and(|sealed| sealed != *self.signer.load().sealed)
+        {
+            match Signer::read(dir) {
+                Ok(signer) => self.signer.store(Arc::new(signer)),
+                Err(error) => tracing::warn!(%error, "failed to load the CA's new key, will retry"),
+            }
+        }
+        self.signer.load_full()
+    }
+
+    /// The certificate of the key that signs now. After a rotation it differs from [`Ca::certificate_pem`].
+    pub fn signer_pem(&self) -> String {
+        self.signer().certificate_pem.clone()
     }
 
     /// The names that nodes which clients reach through the edge are certified for besides their own.
@@ -95,8 +117,8 @@ impl Ca {
         &self.certificate_pem
     }
 
-    pub(crate) fn key_pem(&self) -> &Zeroizing<String> {
-        &self.key_pem
+    pub(crate) fn key_pem(&self) -> Zeroizing<String> {
+        Zeroizing::new(self.signer().issuer.key().serialize_pem())
     }
 
     /// Signs the public key of a request under an identity that the caller has checked; nothing else of the request
@@ -111,6 +133,9 @@ impl Ca {
             SanType::IpAddress(address),
             SanType::URI(who.uri().as_str().try_into().map_err(failed)?),
         ];
+        if let Some(uri) = self.dir.as_deref().map(Admission::read).transpose()?.and_then(|rules| rules.uri(who)) {
+            params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().map_err(failed)?));
+        }
         let serves_clients =
             [NodeKind::Control, NodeKind::Dynamo, NodeKind::Sql, NodeKind::Cache, NodeKind::Dax].contains(&who.kind);
         if serves_clients {
@@ -126,7 +151,7 @@ impl Ca {
         params.use_authority_key_identifier_extension = true;
         params.not_before = at(&self.clock, -BACKDATED_S)?;
         params.not_after = at(&self.clock, CERTIFICATE_LIFE_S)?;
-        Ok(params.signed_by(&request.public_key, &self.issuer).map_err(failed)?.pem())
+        Ok(params.signed_by(&request.public_key, &self.signer().issuer).map_err(failed)?.pem())
     }
 
     /// Certifies a new key for serving these DNS names. Its holder can't pass as a node: it has no identity, can't
@@ -149,7 +174,7 @@ impl Ca {
         params.not_before = at(&self.clock, -BACKDATED_S)?;
         params.not_after = at(&self.clock, CERTIFICATE_LIFE_S)?;
         let key = KeyPair::generate().map_err(failed)?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
+        let certificate = params.signed_by(&key, &self.signer().issuer).map_err(failed)?;
         let signer = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialized_der().into())).map_err(failed)?;
         Ok(CertifiedKey::new(vec![certificate.der().clone()], signer))
     }
@@ -190,7 +215,7 @@ impl Ca {
         params.use_authority_key_identifier_extension = true;
         params.not_before = at(&self.clock, -BACKDATED_S)?;
         params.not_after = at(&self.clock, life_s)?;
-        Ok(params.signed_by(key, &self.issuer).map_err(failed)?.pem())
+        Ok(params.signed_by(key, &self.signer().issuer).map_err(failed)?.pem())
     }
 }
 

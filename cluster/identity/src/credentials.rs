@@ -3,16 +3,16 @@
 use crate::IdentityError;
 use crate::aliases::{AliasCertificate, AliasResolver};
 use crate::name::{PeerIdentity, not_after_s};
+use crate::trust::Trust;
 use arc_swap::ArcSwap;
 use breakwater_types::{NodeName, SharedClock};
 use rustls::client::ResolvesClientCert;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs;
-use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{ClientConfig, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
@@ -60,6 +60,7 @@ impl ResolvesClientCert for Resolver {
 /// What a node shows and what it trusts.
 pub struct Credentials {
     identity: PeerIdentity,
+    pub(crate) trust: Arc<Trust>,
     current: Arc<ArcSwap<Current>>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -71,14 +72,6 @@ impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Credentials").field("identity", &self.identity).finish_non_exhaustive()
     }
-}
-
-fn roots(ca_pem: &str) -> Result<Arc<RootCertStore>, IdentityError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-        roots.add(certificate.map_err(failed)?).map_err(failed)?;
-    }
-    Ok(Arc::new(roots))
 }
 
 fn current(certificate_pem: &str, key_pem: &str) -> Result<(Current, PeerIdentity), IdentityError> {
@@ -99,9 +92,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 /// A client that knows the CA but has no certificate yet: for joining.
-pub(crate) fn anonymous_client(ca_pem: &str, clock: &SharedClock) -> Result<Arc<ClientConfig>, IdentityError> {
-    let verifier: Arc<dyn ServerCertVerifier> =
-        WebPkiServerVerifier::builder_with_provider(roots(ca_pem)?, provider()).build().map_err(failed)?;
+pub(crate) fn anonymous_client(verifier: Arc<Trust>, clock: &SharedClock) -> Result<Arc<ClientConfig>, IdentityError> {
     let mut config = ClientConfig::builder_with_details(provider(), Arc::new(OurTime(clock.clone())))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(failed)?
@@ -120,33 +111,45 @@ impl Credentials {
         key_pem: &str,
         clock: SharedClock,
     ) -> Result<Arc<Self>, IdentityError> {
-        let roots = roots(ca_pem)?;
+        Self::with_trust(Trust::fixed(ca_pem)?, certificate_pem, key_pem, clock)
+    }
+
+    pub(crate) fn with_trust(
+        trust: Arc<Trust>,
+        certificate_pem: &str,
+        key_pem: &str,
+        clock: SharedClock,
+    ) -> Result<Arc<Self>, IdentityError> {
         let (current, identity) = current(certificate_pem, key_pem)?;
         let current = Arc::new(ArcSwap::from_pointee(current));
         let time: Arc<dyn TimeProvider> = Arc::new(OurTime(clock.clone()));
 
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(failed)?;
         let mut server = ServerConfig::builder_with_details(provider(), time.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(failed)?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(trust.clone())
             .with_cert_resolver(Arc::new(Resolver(current.clone())));
         server.alpn_protocols = vec![b"h2".to_vec()];
         // A resumed session would go on under the certificate of before.
         server.send_tls13_tickets = 0;
 
-        let servers: Arc<dyn ServerCertVerifier> =
-            WebPkiServerVerifier::builder_with_provider(roots, provider()).build().map_err(failed)?;
         let mut client = ClientConfig::builder_with_details(provider(), time)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(failed)?
             .dangerous()
-            .with_custom_certificate_verifier(servers)
+            .with_custom_certificate_verifier(trust.clone())
             .with_client_cert_resolver(Arc::new(Resolver(current.clone())));
         client.resumption = Resumption::disabled();
         client.alpn_protocols = vec![b"h2".to_vec()];
 
-        Ok(Arc::new(Credentials { identity, current, server: Arc::new(server), client: Arc::new(client), clock }))
+        Ok(Arc::new(Credentials {
+            identity,
+            trust,
+            current,
+            server: Arc::new(server),
+            client: Arc::new(client),
+            clock,
+        }))
     }
 
     pub fn identity(&self) -> PeerIdentity {
@@ -166,6 +169,10 @@ impl Credentials {
     /// When the certificate ends, in seconds since 1970.
     pub fn not_after_s(&self) -> i64 {
         self.current.load().not_after_s
+    }
+
+    pub(crate) fn certificate(&self) -> CertificateDer<'static> {
+        self.current.load().key.cert[0].clone()
     }
 
     pub fn clock(&self) -> &SharedClock {

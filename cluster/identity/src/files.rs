@@ -8,6 +8,7 @@
 //! | `ca.key.sealed`, `dev.key`, `hosts.json` | control hosts | the CA's key under `dev.key`; hosts and their tokens' hashes |
 //! | `store.key.sealed` | hosts that store | the key of the host's stores, as a kms-node sealed it |
 //! | `root.key.…`, `root.unseal-key` | kms-nodes' hosts | see [`crate::root_key`] |
+//! | `admission.json` | all, after a replacement or a restore | see [`crate::admission`] |
 //! | `kms-root` | all | which root key the region's kms-nodes have |
 //!
 //! In regions of earlier versions other hosts have `dev.key` too: it was the key of their stores.
@@ -15,6 +16,7 @@
 use crate::IdentityError;
 use crate::ca::Ca;
 use crate::join::enrolment_key;
+use crate::replacement::copy_admission;
 use crate::root_key;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::KeyPair;
@@ -66,7 +68,7 @@ impl KnownHost {
 pub(crate) const HOSTS: &str = "hosts.json";
 
 /// Releases without compute-nodes can't read a list that has one, and their control nodes still run during an upgrade.
-const COMPUTE_HOSTS: &str = "compute-hosts.json";
+pub(crate) const COMPUTE_HOSTS: &str = "compute-hosts.json";
 
 /// Reads the list at `path`, and that of the compute-nodes beside it.
 pub(crate) fn read_hosts(path: &Path) -> Result<Vec<KnownHost>, IdentityError> {
@@ -82,7 +84,7 @@ pub(crate) fn read_hosts(path: &Path) -> Result<Vec<KnownHost>, IdentityError> {
 }
 
 /// Writes both lists into a control host's identity folder.
-fn write_hosts(dir: &Path, hosts: &[KnownHost]) -> Result<(), IdentityError> {
+pub(crate) fn write_hosts(dir: &Path, hosts: &[KnownHost]) -> Result<(), IdentityError> {
     let (compute, others): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| host.plan.kind == NodeKind::Compute);
     for (file, hosts) in [(HOSTS, others), (COMPUTE_HOSTS, compute)] {
         if file == COMPUTE_HOSTS && hosts.is_empty() {
@@ -176,7 +178,8 @@ pub(crate) fn identity_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> 
     let mut found = Vec::new();
     for entry in fs::read_dir(&all).map_err(file_error(&all))? {
         let dir = entry.map_err(file_error(&all))?.path().join("identity");
-        if dir.exists() {
+        // A host that was erased and started again has an empty folder.
+        if dir.join("ca.pem").exists() {
             found.push(dir);
         }
     }
@@ -185,13 +188,13 @@ pub(crate) fn identity_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> 
 }
 
 /// Those of control hosts.
-fn control_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> {
+pub(crate) fn control_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> {
     Ok(identity_dirs(root)?.into_iter().filter(|dir| dir.join(HOSTS).exists()).collect())
 }
 
 /// What a host joins with: the CA's certificate and a one-time token. Control nodes need kms-nodes to open their stores, and so
 /// know their enrolment keys from here. The edge's node never joins, so its host gets only the key that proves its agent.
-fn equip(dir: &Path, plan: &HostPlan, ca_pem: &[u8], replaced: u32) -> Result<KnownHost, IdentityError> {
+pub(crate) fn equip(dir: &Path, plan: &HostPlan, ca_pem: &[u8], replaced: u32) -> Result<KnownHost, IdentityError> {
     fs::create_dir_all(dir).map_err(file_error(dir))?;
     write_secret(&dir.join("ca.pem"), ca_pem)?;
     let token_sha256 = token_hash(&new_token(dir)?);
@@ -206,7 +209,7 @@ fn equip(dir: &Path, plan: &HostPlan, ca_pem: &[u8], replaced: u32) -> Result<Kn
 }
 
 /// Every kms-node's host gets the root key, every host its name.
-fn give_root_key(root: &Path, known: &[KnownHost]) -> Result<(), IdentityError> {
+pub(crate) fn give_root_key(root: &Path, known: &[KnownHost]) -> Result<(), IdentityError> {
     let kms = known.iter().filter(|host| host.plan.kind == NodeKind::Kms);
     root_key::give(&kms.map(|host| identity_dir(root, &host.plan.name)).collect::<Vec<_>>(), &identity_dirs(root)?)
 }
@@ -225,6 +228,7 @@ pub fn add_hosts(root: &Path, hosts: &[HostPlan]) -> Result<(), IdentityError> {
     let ca_pem = read_secret(&control.join("ca.pem"))?;
     for host in new {
         known.push(equip(&identity_dir(root, &host.name), host, &ca_pem, 0)?);
+        copy_admission(control, &identity_dir(root, &host.name))?;
     }
     give_root_key(root, &known)?;
     // Last: until then they are new.
@@ -245,6 +249,7 @@ pub fn replace_host(root: &Path, host: &NodeName) -> Result<(), IdentityError> {
         fs::remove_dir_all(&dir).map_err(file_error(&dir))?;
     }
     *entry = equip(&dir, &entry.plan, &read_secret(&control.join("ca.pem"))?, entry.replaced + 1)?;
+    copy_admission(control, &dir)?;
     give_root_key(root, &known)?;
     controls.iter().try_for_each(|dir| write_hosts(dir, &known))
 }

@@ -3,6 +3,7 @@
 use crate::IdentityError;
 use crate::credentials::{Credentials, server_name};
 use crate::name::PeerIdentity;
+use crate::trust::{PeerCheck, Trust};
 use breakwater_build::boxed;
 use breakwater_net::{Listener, Stream};
 use breakwater_runtime::slowdown;
@@ -27,18 +28,20 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 const HANDSHAKES_MAX: usize = 64;
 
 /// A connection whose peer has been verified, where the server asks for that.
-pub struct Verified {
-    tls: TlsStream<Stream>,
+pub struct Verified<S = TlsStream<Stream>> {
+    tls: S,
+    check: Option<PeerCheck>,
     peer: Option<PeerIdentity>,
 }
 
-impl AsyncRead for Verified {
+impl<S: AsyncRead + Unpin> AsyncRead for Verified<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.check.as_mut().map_or(Ok(()), PeerCheck::run)?;
         Pin::new(&mut self.tls).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Verified {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Verified<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.tls).poll_write(cx, buf)
     }
@@ -91,7 +94,7 @@ pub fn incoming(
     listener: Listener,
     credentials: Arc<Credentials>,
 ) -> impl futures::Stream<Item = io::Result<Verified>> + Send + 'static {
-    accept(listener, credentials.server(), Some(credentials.identity().region))
+    accept(listener, credentials.server(), Some((credentials.identity().region, credentials.trust.clone())))
 }
 
 /// Connections of anybody who knows our CA: for joining.
@@ -105,7 +108,7 @@ pub fn incoming_unverified(
 fn accept(
     listener: Listener,
     config: Arc<ServerConfig>,
-    verify: Option<Region>,
+    verify: Option<(Region, Arc<Trust>)>,
 ) -> impl futures::Stream<Item = io::Result<Verified>> + Send + 'static {
     let (tx, rx) = mpsc::channel(16);
     let acceptor = TlsAcceptor::from(config);
@@ -145,8 +148,8 @@ fn accept(
 }
 
 /// With a region: only a node of it comes in.
-fn verified(tls: TlsStream<Stream>, verify: Option<&Region>) -> Result<Verified, IdentityError> {
-    let peer = if let Some(region) = verify {
+fn verified(tls: TlsStream<Stream>, verify: Option<&(Region, Arc<Trust>)>) -> Result<Verified, IdentityError> {
+    let peer = if let Some((region, _)) = verify {
         let certificate = tls
             .get_ref()
             .1
@@ -161,7 +164,8 @@ fn verified(tls: TlsStream<Stream>, verify: Option<&Region>) -> Result<Verified,
     } else {
         None
     };
-    Ok(Verified { tls, peer })
+    let check = verify.and_then(|(_, trust)| PeerCheck::new(trust.clone(), tls.get_ref().1.peer_certificates()));
+    Ok(Verified { tls, check, peer })
 }
 
 /// A connection to a node by its name, as this node.
@@ -171,17 +175,18 @@ pub async fn channel(
     address: SocketAddr,
     expected: &NodeName,
 ) -> Result<Channel, IdentityError> {
-    connect(credentials.client(), address, expected).await
+    connect(credentials.client(), credentials.trust.clone(), address, expected).await
 }
 
 pub(crate) async fn connect(
     config: Arc<ClientConfig>,
+    trust: Arc<Trust>,
     address: SocketAddr,
     expected: &NodeName,
 ) -> Result<Channel, IdentityError> {
     let name = server_name(expected)?;
     let connector = tower::service_fn(move |_uri: http::Uri| {
-        let (config, name) = (config.clone(), name.clone());
+        let (config, name, trust) = (config.clone(), name.clone(), trust.clone());
         async move {
             let handshake = async {
                 let tcp = breakwater_net::connect(address).await?;
@@ -189,7 +194,8 @@ pub(crate) async fn connect(
             };
             // A paused peer's kernel still accepts: without a bound this would wait for as long as it is paused.
             let tls = tokio::time::timeout(HANDSHAKE + slowdown::grace(), handshake).await??;
-            Ok::<_, io::Error>(TokioIo::new(tls))
+            let check = PeerCheck::new(trust, tls.get_ref().1.peer_certificates());
+            Ok::<_, io::Error>(TokioIo::new(Verified { tls, check, peer: None }))
         }
     });
     // TLS is the connector's affair: tonic mustn't add its own, hence http.

@@ -3,9 +3,10 @@
 use crate::IdentityError;
 use crate::ca::{BACKDATED_S, CERTIFICATE_LIFE_S, Ca, new_request};
 use crate::credentials::{Credentials, anonymous_client};
-use crate::files::{CA_KEY, file_error, read_secret, unseal, write_secret};
+use crate::files::{file_error, read_secret, write_secret};
 use crate::grpc::connect;
 use crate::name::PeerIdentity;
+use crate::trust::Trust;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use breakwater_build::boxed;
 use breakwater_proto::join::join_client::JoinClient;
@@ -15,6 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tonic::transport::Channel;
 use zeroize::Zeroizing;
 
 /// Who this node is to be, and how it gets its certificate.
@@ -47,13 +49,7 @@ fn from_the_future(left_s: i64) -> bool {
 
 /// The CA of a control node, out of its folder.
 pub fn load_ca(joining: &Joining) -> Result<Ca, IdentityError> {
-    let dev_key = read_secret(&joining.dir.join("dev.key"))?;
-    let sealed = read_secret(&joining.dir.join("ca.key.sealed"))?;
-    let key = unseal(&dev_key, CA_KEY, &sealed)?;
-    let key = String::from_utf8(key.to_vec())
-        .map(Zeroizing::new)
-        .map_err(|_| IdentityError::Certificate("the CA key isn't text".to_owned()))?;
-    Ca::load(joining.ca_pem()?, key, joining.clock.clone())
+    Ca::load(&joining.dir, joining.clock.clone())
 }
 
 /// What proves a host after its certificate has ended: made at the first call, and kept in the host's folder.
@@ -70,16 +66,20 @@ pub(crate) fn enrolment_key(dir: &Path) -> Result<Ed25519KeyPair, IdentityError>
 }
 
 impl Joining {
-    pub(crate) fn ca_pem(&self) -> Result<String, IdentityError> {
-        let path = self.dir.join("ca.pem");
-        std::fs::read_to_string(&path).map_err(file_error(&path))
+    pub(crate) fn with_certificate(&self, certificate: &str, key: &str) -> Result<Arc<Credentials>, IdentityError> {
+        Credentials::with_trust(Trust::of_host(&self.dir)?, certificate, key, self.clock.clone())
+    }
+
+    pub(crate) async fn connect(&self, control: &NodeName, address: SocketAddr) -> Result<Channel, IdentityError> {
+        let trust = Trust::of_host(&self.dir)?;
+        connect(anonymous_client(trust.clone(), &self.clock)?, trust, address, control).await
     }
 
     /// A control node signs its own certificate: it must come up when nobody else is there.
     pub fn control_credentials(&self, ca: &Ca) -> Result<Arc<Credentials>, IdentityError> {
         let (key, request) = new_request()?;
         let certificate = ca.sign(&request, &self.identity, self.address)?;
-        Credentials::new(ca.certificate_pem(), &certificate, &key, self.clock.clone())
+        self.with_certificate(&certificate, &key)
     }
 
     pub fn renew_control(&self, ca: &Ca, credentials: &Credentials) -> Result<(), IdentityError> {
@@ -92,15 +92,14 @@ impl Joining {
     /// Goes on trying until a control node answers; a refusal is final.
     #[boxed]
     pub async fn credentials(&self) -> Result<Arc<Credentials>, IdentityError> {
-        let ca_pem = self.ca_pem()?;
-        if let Some(stored) = self.stored(&ca_pem) {
+        if let Some(stored) = self.stored() {
             return Ok(stored);
         }
         let mut told = false;
         loop {
-            match self.obtain(&ca_pem).await {
+            match self.obtain().await {
                 Ok((certificate, key)) => {
-                    return Credentials::new(&ca_pem, &certificate, &key, self.clock.clone());
+                    return self.with_certificate(&certificate, &key);
                 }
                 Err(IdentityError::Unreachable(why)) => {
                     if !told {
@@ -114,21 +113,21 @@ impl Joining {
         }
     }
 
-    fn stored(&self, ca_pem: &str) -> Option<Arc<Credentials>> {
+    fn stored(&self) -> Option<Arc<Credentials>> {
         let certificate = std::fs::read_to_string(self.dir.join(CERTIFICATE)).ok()?;
         let key = Zeroizing::new(std::fs::read_to_string(self.dir.join(KEY)).ok()?);
-        let credentials = Credentials::new(ca_pem, &certificate, &key, self.clock.clone()).ok()?;
+        let credentials = self.with_certificate(&certificate, &key).ok()?;
         let left = credentials.not_after_s() - self.clock.unix_s();
         let good = credentials.identity() == self.identity && left > LEFT_MIN_S && !from_the_future(left);
-        good.then_some(credentials)
+        (good && credentials.trust.reload().still_admits(&credentials.certificate())).then_some(credentials)
     }
 
     /// A new certificate, stored: `(certificate, key)`.
-    async fn obtain(&self, ca_pem: &str) -> Result<(String, Zeroizing<String>), IdentityError> {
+    async fn obtain(&self) -> Result<(String, Zeroizing<String>), IdentityError> {
         let (key, csr_pem) = new_request()?;
         let mut last = IdentityError::Unreachable("no control node is configured".to_owned());
         for (name, address) in &self.join {
-            let asked = tokio::time::timeout(ATTEMPT, self.ask(ca_pem, name, *address, &csr_pem)).await;
+            let asked = tokio::time::timeout(ATTEMPT, self.ask(name, *address, &csr_pem)).await;
             match asked {
                 Ok(Ok(certificate)) => {
                     write_secret(&self.dir.join(KEY), key.as_bytes())?;
@@ -147,14 +146,8 @@ impl Joining {
         Err(last)
     }
 
-    async fn ask(
-        &self,
-        ca_pem: &str,
-        control: &NodeName,
-        address: SocketAddr,
-        csr_pem: &str,
-    ) -> Result<String, IdentityError> {
-        let channel = connect(anonymous_client(ca_pem, &self.clock)?, address, control).await?;
+    async fn ask(&self, control: &NodeName, address: SocketAddr, csr_pem: &str) -> Result<String, IdentityError> {
+        let channel = self.connect(control, address).await?;
         let mut client = JoinClient::new(channel);
         let answered = |status: tonic::Status| match status.code() {
             tonic::Code::PermissionDenied | tonic::Code::InvalidArgument => {
@@ -196,24 +189,18 @@ impl Joining {
         loop {
             let left = credentials.not_after_s() - self.clock.unix_s();
             let due_in = (left - CERTIFICATE_LIFE_S / 3).max(0);
-            if due_in > 0 && !from_the_future(left) {
-                tokio::time::sleep(Duration::from_secs(due_in.min(NAP_S).unsigned_abs())).await;
+            let nap = Duration::from_secs(due_in.min(NAP_S).unsigned_abs());
+            if due_in > 0 && !from_the_future(left) && !self.wait_for_rotation(&credentials, nap).await {
                 continue;
             }
             let renewed = match &ca {
                 Some(ca) => self.renew_control(ca, &credentials),
-                None => match self.ca_pem() {
-                    Ok(ca_pem) => self
-                        .obtain(&ca_pem)
-                        .await
-                        .and_then(|(certificate, key)| credentials.replace(&certificate, &key)),
-                    Err(e) => Err(e),
-                },
+                None => self.obtain().await.and_then(|(certificate, key)| credentials.replace(&certificate, &key)),
             };
             match renewed {
                 Ok(()) => {
                     tracing::info!(not_after_s = credentials.not_after_s(), "certificate renewed");
-                    tokio::time::sleep(Duration::from_secs(NAP_S.unsigned_abs())).await;
+                    self.wait_for_rotation(&credentials, Duration::from_secs(NAP_S.unsigned_abs())).await;
                 }
                 Err(e) => {
                     tracing::warn!(error = %e, "the certificate could not be renewed");

@@ -13,6 +13,7 @@
 //!
 //! Start reading at [`files::init`] and [`join::Joining`].
 
+mod admission;
 mod agent;
 mod aliases;
 mod ca;
@@ -23,7 +24,11 @@ mod join;
 mod join_server;
 mod metrics;
 mod name;
+mod replacement;
 mod root_key;
+mod rotation;
+mod signer;
+mod trust;
 
 pub use aliases::AliasCertificate;
 pub use ca::{CERTIFICATE_LIFE_S, Ca, FRONT_NAMES, is_front_name, new_request};
@@ -34,7 +39,10 @@ pub use join::{Joining, load_ca};
 pub use join_server::{JoinService, Ledger, LedgerError};
 pub use metrics::CertificateMetrics;
 pub use name::PeerIdentity;
+pub use replacement::{RegionKeys, create_successor};
 pub use root_key::{RootKey, SharedRoot, delete_unseal_key, seal_by_shares};
+pub use rotation::{RELOAD_INTERVAL, Rotation, first_ca_pem};
+pub use trust::issuer_name;
 
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {

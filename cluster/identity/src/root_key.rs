@@ -18,10 +18,11 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 const SEALED: &str = "root.key.sealed";
-const UNSEAL_KEY: &str = "root.unseal-key";
-const SHARED: &str = "root.key.shared";
+pub(crate) const UNSEAL_KEY: &str = "root.unseal-key";
+pub(crate) const SHARED: &str = "root.key.shared";
 const BY_TOKEN: &str = "root.key.token";
-const ID: &str = "kms-root";
+pub(crate) const ID: &str = "kms-root";
+pub(crate) const FILES: [&str; 5] = [UNSEAL_KEY, SEALED, SHARED, BY_TOKEN, ID];
 const SEALED_FOR: &[u8] = b"breakwater kms root key";
 /// The prefix of a share in text form.
 const SHARE: &str = "share1";
@@ -157,7 +158,22 @@ impl SharedRoot {
         serde_json::from_slice(&read_secret(&path)?).map(Some).map_err(unreadable)
     }
 
-    fn new(root: &RootKey, needed: u8, shares: u8) -> Result<(Self, Vec<Zeroizing<String>>), IdentityError> {
+    /// The different copies on the region's hosts. There are two after an interrupted [`SharedRoot::store`].
+    pub fn all(root: &Path) -> Result<Vec<Self>, IdentityError> {
+        let copies = kms_dirs(root)?.into_iter().filter_map(|dir| SharedRoot::read(&dir).transpose());
+        let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
+        copies.dedup();
+        Ok(copies)
+    }
+
+    /// Replaces the copies on the region's hosts, after which earlier shares unseal none of them.
+    pub fn store(&self, root: &Path) -> Result<(), IdentityError> {
+        let json = serde_json::to_vec(self).map_err(|e| IdentityError::Certificate(e.to_string()))?;
+        kms_dirs(root)?.iter().try_for_each(|dir| write_secret(&dir.join(SHARED), &json))
+    }
+
+    /// Seals the root key under a new key, and returns the shares of that.
+    pub fn new(root: &RootKey, needed: u8, shares: u8) -> Result<(Self, Vec<Zeroizing<String>>), IdentityError> {
         if needed < 2 || needed > shares {
             return Err(IdentityError::Refused(
                 "the threshold must be at least 2 and at most the number of shares".to_owned(),
@@ -207,8 +223,7 @@ pub fn seal_by_shares(root: &Path, needed: u8, shares: u8) -> Result<Vec<Zeroizi
     let open = dirs.iter().find_map(|dir| RootKey::unsealed_for_development(dir).transpose()).transpose()?;
     let open = open.ok_or_else(|| IdentityError::Refused("the root key is sealed already".to_owned()))?;
     let (shared, texts) = SharedRoot::new(&open, needed, shares)?;
-    let json = serde_json::to_vec(&shared).map_err(|e| IdentityError::Certificate(e.to_string()))?;
-    dirs.iter().try_for_each(|dir| write_secret(&dir.join(SHARED), &json))?;
+    shared.store(root)?;
     Ok(texts)
 }
 
@@ -229,6 +244,7 @@ mod tests {
         let _ = fs::remove_dir_all(&root);
         let dirs = ["a", "b", "c"].map(|host| root.join("hosts").join(host).join("identity"));
         dirs.iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+        dirs.iter().for_each(|dir| fs::write(dir.join("ca.pem"), "").unwrap());
         give(&dirs, &dirs).unwrap();
         (root, dirs)
     }

@@ -7,7 +7,7 @@ use crate::instance_requests::InstanceRequestsHandler;
 use crate::instance_roles::InstanceRoles;
 use crate::objects::Buckets;
 use crate::settings::Settings;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use breakwater_audit::AuditService;
 use breakwater_aws::coverage::Covered;
 use breakwater_cloudtrail::delivery::Periods;
@@ -138,7 +138,7 @@ pub fn start(
     breakwater_sqs::start(platform, queues, keys.clone());
     let logs = breakwater_logs::start(platform, settings.logs_bytes_max, keys.clone());
     let lambda = breakwater_lambda::start(platform, settings.url.clone(), keys.clone());
-    let sns = breakwater_sns::start(platform, sns_settings(settings)?, keys.clone()).map_err(anyhow::Error::msg)?;
+    let sns = breakwater_sns::start(platform, sns_settings(settings), keys.clone()).map_err(anyhow::Error::msg)?;
     let parts = breakwater_eventbridge::Parts { audit: node.audit.clone(), logs, sns: sns.clone() };
     breakwater_eventbridge::start(platform, parts);
     breakwater_scheduler::start(platform);
@@ -249,9 +249,9 @@ fn start_route53(
     pages.set_status_part("zones", move || serde_json::json!(breakwater_route53::Snapshot::read(&mirror)));
 }
 
-fn sns_settings(settings: &Settings) -> Result<breakwater_sns::Settings> {
-    let ca_pem = std::fs::read(settings.common.identity_dir.join("ca.pem")).context("the region's authority")?;
-    Ok(breakwater_sns::Settings { url: settings.url.clone(), smtp: settings.smtp, sqs: settings.sqs.clone(), ca_pem })
+fn sns_settings(settings: &Settings) -> breakwater_sns::Settings {
+    let ca_file = Some(settings.common.identity_dir.join("ca.pem"));
+    breakwater_sns::Settings { url: settings.url.clone(), smtp: settings.smtp, sqs: settings.sqs.clone(), ca_file }
 }
 
 /// Starts backups, decrypts the data keys of tables for data nodes, and follows whether their KMS keys can be used.

@@ -19,7 +19,7 @@ use rustls::time_provider::TimeProvider;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -64,7 +64,8 @@ pub struct DynamoDb {
     fronts: watch::Sender<Vec<Named>>,
     region: Region,
     clock: SharedClock,
-    tls: TlsConnector,
+    /// The CA in it is read for each connection, because it can be rotated.
+    identity_dir: PathBuf,
     idle: Mutex<Vec<(SocketAddr, Sender)>>,
     /// The time at which each slow front door last timed out.
     slow: Mutex<HashMap<SocketAddr, Instant>>,
@@ -97,9 +98,10 @@ fn tls(identity_dir: &Path, clock: &SharedClock) -> anyhow::Result<TlsConnector>
 
 impl DynamoDb {
     pub fn new(identity_dir: &Path, fronts: Vec<Named>, region: Region, clock: SharedClock) -> anyhow::Result<Self> {
-        let tls = tls(identity_dir, &clock)?;
+        tls(identity_dir, &clock)?;
+        let identity_dir = identity_dir.to_owned();
         let fronts = watch::Sender::new(fronts);
-        Ok(DynamoDb { fronts, region, clock, tls, idle: Mutex::default(), slow: Mutex::default() })
+        Ok(DynamoDb { fronts, region, clock, identity_dir, idle: Mutex::default(), slow: Mutex::default() })
     }
 
     /// Returns the data nodes, which change when one is added or removed.
@@ -128,7 +130,8 @@ impl DynamoDb {
     async fn connect(&self, front: &Named) -> Result<Sender, String> {
         let name = ServerName::try_from(front.name.to_string()).map_err(|e| e.to_string())?;
         let stream = breakwater_net::connect(front.address).await.map_err(|e| e.to_string())?;
-        let stream = self.tls.connect(name, stream).await.map_err(|e| e.to_string())?;
+        let tls = tls(&self.identity_dir, &self.clock).map_err(|e| e.to_string())?;
+        let stream = tls.connect(name, stream).await.map_err(|e| e.to_string())?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|e| e.to_string())?;
         tokio::spawn(async move {
             // The connection's errors reach the sender, so they are ignored here.

@@ -5,7 +5,7 @@
 
 use crate::error::SqlError;
 use crate::node::Host;
-use breakwater_identity::{CERTIFICATE_LIFE_S, new_request, write_secret};
+use breakwater_identity::{CERTIFICATE_LIFE_S, issuer_name, new_request, write_secret};
 use breakwater_sql_contract::DatabaseRecord;
 use breakwater_supervisor::Programs;
 use breakwater_types::formats::INTEGRITY;
@@ -120,6 +120,8 @@ impl Renewal {
             return result.map_err(|error| SqlError::context("failed to obtain the server's certificate", error));
         }
         let is_first = stored.is_none();
+        let signer = issuer_name(&fs::read_to_string(host.identity.join("ca.pem"))?);
+        let stored = stored.filter(|it| issuer_name(&it.certificate_pem) == signer);
         let is_current = stored.is_some_and(|it| it.is_current(&record.certificate_name(), host.power.clock.unix_s()));
         if !is_current && self.request.is_none() && self.failed_at.is_none_or(|at| at.elapsed() > RETRY_DELAY) {
             self.request = Some(tokio::spawn(Certificate::request(host.clone(), record.clone(), is_first)));

@@ -35,8 +35,7 @@ impl Region {
             breakwater_sqs::Settings { url: String::new(), bytes_max: 1 << 30 },
             keys.clone(),
         );
-        let ca_pem = rcgen::generate_simple_self_signed([]).unwrap().cert.pem().into_bytes();
-        let topics = breakwater_sns::Settings { url: String::new(), smtp: None, sqs: None, ca_pem };
+        let topics = breakwater_sns::Settings { url: String::new(), smtp: None, sqs: None, ca_file: None };
         let parts = Parts {
             audit: AuditService::start(&platform.transport, platform.formats.clone(), platform.clock.clone()),
             logs: breakwater_logs::start(platform, 1 << 30, keys.clone()),

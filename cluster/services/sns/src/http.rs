@@ -10,6 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,7 +26,8 @@ const AGENT: &str = "Amazon Simple Notification Service Agent";
 pub type HostOf = Arc<dyn Fn(IpAddr) -> Option<NodeName> + Send + Sync>;
 
 pub struct Sender {
-    tls: Arc<ClientConfig>,
+    system_roots: RootCertStore,
+    ca_file: Option<PathBuf>,
     host_of: HostOf,
 }
 
@@ -62,15 +64,22 @@ impl Drop for ConnectionTask {
 }
 
 impl Sender {
-    /// `ca_pem` is the region's certificate authority. It is trusted in addition to the system's roots.
-    pub fn new(ca_pem: &[u8], host_of: HostOf) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem).flatten());
+    /// `ca_file` has the region's certificate authority. It is trusted in addition to the system's roots.
+    pub fn new(ca_file: Option<PathBuf>, host_of: HostOf) -> Self {
+        let mut system_roots = RootCertStore::empty();
+        system_roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        Sender { system_roots, ca_file, host_of }
+    }
+
+    /// It reads the file each time, because the authority can be rotated.
+    fn tls(&self) -> Result<TlsConnector, SendError> {
+        let mut roots = self.system_roots.clone();
+        if let Some(file) = &self.ca_file {
+            roots.add_parsable_certificates(CertificateDer::pem_file_iter(file).map_err(transient)?.flatten());
+        }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let config = config.map_err(|e| e.to_string())?.with_root_certificates(roots).with_no_client_auth();
-        Ok(Sender { tls: Arc::new(config), host_of })
+        Ok(Arc::new(config.map_err(transient)?.with_root_certificates(roots).with_no_client_auth()).into())
     }
 
     /// Excludes metadata services and the region's own hosts, which users could otherwise reach through SNS.
@@ -141,7 +150,7 @@ impl Sender {
                 return self.send(stream, request).await;
             }
             let name = ServerName::try_from(uri.host().unwrap_or_default().to_owned()).map_err(permanent)?;
-            let stream = TlsConnector::from(self.tls.clone()).connect(name, stream).await.map_err(transient)?;
+            let stream = self.tls()?.connect(name, stream).await.map_err(transient)?;
             self.send(stream, request).await
         };
         tokio::time::timeout(SEND_TIMEOUT, exchange).await.map_err(|_| transient("timed out"))?
@@ -167,7 +176,7 @@ mod tests {
     fn hosts_of_the_region_and_metadata_services_are_not_allowed() {
         let ours: IpAddr = [127, 77, 1, 11].into();
         let host_of = move |ip| (ip == ours).then(|| "control-node-a1".parse().unwrap());
-        let sender = Sender::new(b"", Arc::new(host_of)).unwrap();
+        let sender = Sender::new(None, Arc::new(host_of));
         let is_allowed = |address: &str| sender.is_allowed(address.parse().unwrap());
         assert!(is_allowed("127.0.0.1") && is_allowed("203.0.113.7"));
         for address in ["127.77.1.11", "::ffff:127.77.1.11", "169.254.169.254", "0.0.0.0", "fe80::1"] {

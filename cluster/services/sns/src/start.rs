@@ -21,7 +21,7 @@ pub struct Settings {
     /// The SQS server of queues that are subscribed by ARN.
     pub sqs: Option<String>,
     /// The region's certificate authority, for subscribers on its own hosts.
-    pub ca_pem: Vec<u8>,
+    pub ca_file: Option<std::path::PathBuf>,
 }
 
 pub fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Result<Arc<Context>, String> {
@@ -50,7 +50,7 @@ pub fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Result
         let mut records = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
         records.find(|node| node.rpc.ip() == address).map(|node| node.name)
     };
-    let sender = Sender::new(&settings.ca_pem, Arc::new(host_of))?;
+    let sender = Sender::new(settings.ca_file.clone(), Arc::new(host_of));
     platform.tasks.spawn(LoadSigningKey(context.clone()));
     platform.tasks.spawn(Deliver::new(context.clone(), sender, platform.tasks.leadership().clone()));
     platform.tasks.spawn(CollectGarbage(context.clone()));

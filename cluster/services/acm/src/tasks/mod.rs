@@ -45,7 +45,7 @@ fn generate(ca: &Ca, names: &[String], algorithm: KeyAlgorithm) -> Result<Verifi
     let key = key.map_err(TaskError::other)?;
     let certificate = ca.sign_for_user(&key, names, LIFE_S).map_err(TaskError::other)?;
     let key = Zeroizing::new(key.serialize_pem());
-    Ok(x509::verify(certificate.as_bytes(), ca.certificate_pem().as_bytes(), key.as_bytes())?)
+    Ok(x509::verify(certificate.as_bytes(), ca.signer_pem().as_bytes(), key.as_bytes())?)
 }
 
 /// Returns the writes that store the certificate as issued.
