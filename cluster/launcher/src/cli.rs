@@ -2,6 +2,8 @@
 
 mod account;
 mod api_faults;
+mod backup;
+mod ca;
 mod chaos;
 mod check;
 mod console;
@@ -20,9 +22,11 @@ mod mail;
 mod node;
 mod output;
 mod peer;
+mod recover;
 mod rehearsal;
 mod rehearse;
 mod replace_addresses;
+mod restore;
 mod run;
 mod scenarios;
 mod shell;
@@ -66,11 +70,21 @@ struct RegionArgs {
 #[derive(Subcommand)]
 enum Command {
     /// Starts the region, or those of its hosts that aren't running.
-    Up(up::Up),
+    Up(Box<up::Up>),
     /// Restarts hosts with an outdated build or settings one at a time, then waits for the newest storage format.
     Upgrade(upgrade::Upgrade),
     /// Stops the region. Its data is kept.
     Down(down::Down),
+    /// Backs up the running region to a folder or a bucket, incrementally and encrypted. Also lists and verifies backups.
+    Backup(Box<backup::Backup>),
+    /// Creates a region from a backup, and starts it. The defaults of the options are those of the backed-up region.
+    Restore(Box<restore::Restore>),
+    /// Brings the region back after it has lost two zones, or any other majority of replicas.
+    #[command(subcommand)]
+    Recover(recover::Recover),
+    /// Rotates the region's certificate authority.
+    #[command(subcommand)]
+    Ca(ca::Ca),
     /// Shows hosts, zones, roles and leaders. Exits with 1 if the region is unhealthy.
     Status(status::ShowStatus),
     /// Shows which parts of a region work on this machine, what the others lack, and how to get it.
@@ -93,7 +107,7 @@ enum Command {
     Chaos(Box<chaos::Chaos>),
     /// Puts load on an application, fails what its account runs as AWS would, and reports where it breaks.
     Rehearse(Box<rehearse::Rehearse>),
-    /// Adds, drains, removes and lists DynamoDB's data nodes.
+    /// Replaces a host of any kind. Adds, drains, removes and lists DynamoDB's data nodes.
     #[command(subcommand)]
     Node(node::Node),
     /// Creates, lists, resets and deletes the region's AWS accounts, and resets their root users.
@@ -111,7 +125,7 @@ enum Command {
     Runtime(image::Runtime),
     /// Opens a shell in an EC2 instance through Systems Manager, and exits with its exit code.
     Shell(shell::Shell),
-    /// Seals and unseals the root key of the kms-nodes.
+    /// Seals and unseals the root key of the kms-nodes, and replaces its shares.
     #[command(subcommand)]
     Kms(kms::Kms),
     /// Lists, copies and validates the files that CloudTrail's trails have delivered.
@@ -124,7 +138,7 @@ enum Command {
     Generate(generate::Generate),
     /// Creates the CA, join tokens and settings of a region of containers without starting it.
     Init(init::Init),
-    /// Carries out the faults that the console and FIS order. `up` starts it.
+    /// Carries out the faults that the console and FIS order, and takes scheduled backups. `up` starts it.
     #[command(name = crate::faults::controller_process::SUBCOMMAND, hide = true)]
     FaultController,
     /// Updates the hosts file of `with-names`, which starts it.
@@ -173,6 +187,10 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Up(command) => command.run(&args)?,
         Command::Upgrade(command) => command.run(&args)?,
         Command::Down(command) => command.run(&args)?,
+        Command::Backup(command) => command.run(&args)?,
+        Command::Restore(command) => command.run(&args)?,
+        Command::Recover(command) => command.run(&args)?,
+        Command::Ca(command) => command.run(&args)?,
         Command::Status(command) => return command.run(&args),
         Command::Doctor(command) => return command.run(&args),
         Command::Check(command) => return Ok(command.run()),
@@ -197,7 +215,11 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Vulnerabilities(command) => command.run(&args)?,
         Command::Generate(command) => command.run()?,
         Command::Init(command) => command.run(&args)?,
-        Command::FaultController => crate::faults::controller::run(&args.existing()?),
+        Command::FaultController => {
+            let region = args.existing()?;
+            std::thread::spawn(move || crate::backup::schedule::run(&region));
+            crate::faults::controller::run(&args.existing()?)
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

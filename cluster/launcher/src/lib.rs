@@ -8,7 +8,9 @@
 
 mod account_reset;
 mod admin_key;
+mod backup;
 mod browser_ports;
+mod ca_rotation;
 pub mod chaos;
 pub mod cli;
 mod containers;
@@ -35,6 +37,7 @@ mod processes;
 mod profile;
 mod programs;
 mod public_keys;
+mod recovery;
 mod region;
 mod rehearse;
 mod root_reset;
@@ -43,6 +46,7 @@ mod shell;
 mod signed_calls;
 mod start_options;
 mod status;
+mod survey;
 pub mod tables;
 mod trail_files;
 mod upgrade;

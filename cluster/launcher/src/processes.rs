@@ -335,6 +335,9 @@ impl Driver for Processes {
         if running(&self.run_dir(host).join(AGENT_PID)).is_some() {
             return Ok(());
         }
+        if host.kind == NodeKind::Edge && crate::backup::restore::is_unfinished(&self.root) {
+            bail!("the region's restore hasn't finished, and repeating it would discard what clients write");
+        }
         programs::must_be_there(&self.binaries)?;
         create_folder(&self.run_dir(host))?;
         // The fault controller may be starting the host too, and the pid file can track only one agent.

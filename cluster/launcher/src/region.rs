@@ -176,13 +176,24 @@ fn random_key() -> AdminKey {
     }
 }
 
+pub(crate) fn host_plans(hosts: &[Host]) -> Vec<HostPlan> {
+    hosts
+        .iter()
+        .map(|h| HostPlan { name: h.name.clone(), kind: h.kind, zone: h.zone.clone(), address: h.address })
+        .collect()
+}
+
+/// A file that all control hosts have, on the first one that hasn't lost it.
+fn control_file(root: &Path, hosts: &[Host], name: &str) -> Result<PathBuf> {
+    let mut paths =
+        hosts.iter().filter(|h| h.kind == NodeKind::Control).map(|h| identity_dir(root, &h.name).join(name));
+    paths.clone().find(|path| path.exists()).or_else(|| paths.next()).context("no control node")
+}
+
 /// Makes what a region needs before its first start, the administrator's access key too where none is chosen. Harmless
 /// where it was done.
 pub fn initialise(root: &Path, settings: &Settings, hosts: &[Host], chosen: Option<AdminKey>) -> Result<()> {
-    let plans: Vec<HostPlan> = hosts
-        .iter()
-        .map(|h| HostPlan { name: h.name.clone(), kind: h.kind, zone: h.zone.clone(), address: h.address })
-        .collect();
+    let plans = host_plans(hosts);
     if root.join("initialised").exists() {
         add_hosts(root, &plans)?;
         return publish_ca(root, hosts);
@@ -213,11 +224,15 @@ pub fn initialise(root: &Path, settings: &Settings, hosts: &[Host], chosen: Opti
 }
 
 /// Puts the CA's certificate where the region's users find it.
-fn publish_ca(root: &Path, hosts: &[Host]) -> Result<()> {
-    let host = hosts.iter().find(|h| h.kind == NodeKind::Control).context("no control node")?;
-    let (from, to) = (identity_dir(root, &host.name).join("ca.pem"), root.join("operator/ca.pem"));
+pub(crate) fn publish_ca(root: &Path, hosts: &[Host]) -> Result<()> {
+    let (from, to) = (control_file(root, hosts, "ca.pem")?, root.join("operator/ca.pem"));
     let certificate = fs::read(&from).with_context(|| from.display().to_string())?;
-    fs::write(&to, certificate).with_context(|| to.display().to_string())
+    // Clients read it at any time.
+    let part = to.with_extension(format!("part-{}", std::process::id()));
+    if fs::read(&to).is_ok_and(|published| published == certificate) {
+        return Ok(());
+    }
+    fs::write(&part, certificate).and_then(|()| fs::rename(&part, &to)).with_context(|| to.display().to_string())
 }
 
 /// This network, or the next one where no other region of this machine has its hosts: the other's would answer for
@@ -358,8 +373,7 @@ impl Region {
     }
 
     pub fn admin(&self) -> Result<AdminCredentials> {
-        let host = self.hosts.iter().find(|h| h.kind == NodeKind::Control).context("no control node")?;
-        let path = identity_dir(&self.root, &host.name).join("admin-credentials.json");
+        let path = control_file(&self.root, &self.hosts, "admin-credentials.json")?;
         let text = fs::read(&path).with_context(|| path.display().to_string())?;
         Ok(serde_json::from_slice(&text)?)
     }
@@ -478,7 +492,7 @@ impl Region {
         self.write_profile_of(&self.settings.name, &self.admin()?)
     }
 
-    fn write_profile_of(&self, name: &str, admin: &AdminCredentials) -> Result<()> {
+    pub(crate) fn write_profile_of(&self, name: &str, admin: &AdminCredentials) -> Result<()> {
         profile::write(
             name,
             &Endpoints { all: self.endpoint(), dynamodb: self.dynamodb_endpoint() },

@@ -48,7 +48,10 @@ fn other<T: PartialEq + Display>(option: &str, requested: Option<&T>, own: &T) -
 impl StartOptions {
     /// Returns the settings for a first start.
     pub fn settings(&self, name: &str) -> Settings {
-        let defaults = Settings::new(name);
+        self.applied_to(Settings::new(name))
+    }
+
+    pub fn applied_to(&self, defaults: Settings) -> Settings {
         Settings {
             port_offset: self.port_offset.unwrap_or(defaults.port_offset),
             listen: self.listen.unwrap_or(defaults.listen),

@@ -78,7 +78,7 @@ pub(crate) fn lock(region: &Region) -> Result<File> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            bail!("another upgrade of this region is running, or a data node is being added or removed")
+            bail!("another upgrade of this region is running, or its hosts or its CA are being changed")
         }
         Err(TryLockError::Error(e)) => Err(e).with_context(|| path.display().to_string()),
     }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 const RESTARTS_MAX: u64 = 2;
 /// The time between checks for a crash loop.
 const CRASH_CHECK_INTERVAL: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(400);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// A shorter wait isn't reported.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
@@ -73,25 +74,26 @@ impl Region {
         })
     }
 
-    fn ensure_no_crash_loop(&self, waiting: &[&Host], before: &RestartCounts) -> Result<()> {
-        let status = Status::gather_from(self, waiting);
-        for (host, status) in waiting.iter().zip(status.hosts) {
+    /// A host that can't start, with its last error.
+    pub(crate) fn crash_loop<'a>(&self, waiting: &[&'a Host], before: &RestartCounts) -> Option<(&'a Host, String)> {
+        waiting.iter().zip(Status::gather_from(self, waiting).hosts).find_map(|(host, status)| {
             let restarts = status.restarts.unwrap_or_default();
             let is_crash_looping = restarts >= before.get(&status.name).copied().unwrap_or_default() + RESTARTS_MAX;
-            if (is_crash_looping || self.driver.is_down(host))
-                && let Some(error) = self.driver.last_error(host)
-            {
-                let hint = |words: &str| self.hints.command(words);
-                bail!(
-                    "{} doesn't start: {error}. {} shows more; once the cause is removed, {} and {} start it again",
-                    host.name,
-                    hint(&format!("logs {}", host.name)),
-                    hint("down"),
-                    hint("up")
-                );
-            }
-        }
-        Ok(())
+            let error = (is_crash_looping || self.driver.is_down(host)).then(|| self.driver.last_error(host));
+            Some((*host, error??))
+        })
+    }
+
+    fn ensure_no_crash_loop(&self, waiting: &[&Host], before: &RestartCounts) -> Result<()> {
+        let Some((host, error)) = self.crash_loop(waiting, before) else { return Ok(()) };
+        let hint = |words: &str| self.hints.command(words);
+        bail!(
+            "{} doesn't start: {error}. {} shows more; once the cause is removed, {} and {} start it again",
+            host.name,
+            hint(&format!("logs {}", host.name)),
+            hint("down"),
+            hint("up")
+        );
     }
 
     fn wait(
@@ -139,6 +141,17 @@ impl Region {
             Ok((200, _)) => None,
             Ok((_, reason)) => Some(reason.trim().to_owned()),
             Err(_) => Some("no answer".to_owned()),
+        }
+    }
+}
+
+/// Returns the first success, or the last error after the timeout.
+pub fn retry<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + load::stretch(timeout);
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
+            result => return result,
         }
     }
 }

@@ -22,6 +22,7 @@ mod metrics;
 mod node;
 mod proxy;
 mod redis;
+mod region_backup;
 mod relay;
 mod requirements;
 mod sealed_dump;

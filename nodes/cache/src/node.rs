@@ -11,6 +11,7 @@ use crate::proxy::Fence;
 use crate::relay::Relay;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
+use breakwater_backup_contract::Restore;
 use breakwater_bootstrap::JoiningNode;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord};
 use breakwater_cache_contract::outages::{OUTAGES, PowerOutage};
@@ -60,6 +61,7 @@ pub struct Host {
     /// The control nodes.
     pub control: Vec<NodeName>,
     pub data: PathBuf,
+    pub restore: Restore,
     pub identity: PathBuf,
     pub log: PathBuf,
     pub engines: Arc<Installed>,
@@ -148,6 +150,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         rehearsals,
         control: joining.control.clone(),
         data: common.data_dir.clone(),
+        restore: Restore::new(&common.data_dir, &common.run_dir),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
         engines: Installed::start(settings.programs.clone()),
@@ -174,6 +177,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     publish(MetricSender::new(transport.clone(), joining.control.clone()), common.clock(), minute.clone());
     tokio::spawn(metrics::run(host.clone(), minute));
     tokio::spawn(copies::run(host.clone()));
+    crate::region_backup::serve(host.clone(), &common.run_dir)?;
     joining.serve(stopping).await?;
     joining.announce().await?;
     Ok(host)

@@ -73,6 +73,7 @@ async fn serve(
     let control = Control { transport: joining.transport.clone(), nodes: joining.control.clone() };
     let sandbox = wait_for_requirements(&settings, sandbox, &control, pages).await;
     let host = new_host(settings, sandbox, control, &joining).await?;
+    volumes::region_backup::import(&host, pages).await?;
     instances::recover(&host, pages).await?;
     balancers::recover(&host).await?;
     agent::program::remove_unused(&host);
@@ -90,6 +91,14 @@ async fn serve(
     parts.spawn(follow_idleness(host.clone(), functions.environment_count()));
     joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
     sessions::register(&host);
+    volumes::region_backup::serve(&host, pages)?;
+    pages.action("/functions/retire", {
+        let functions = functions.clone();
+        move |_| {
+            functions.retire_environments();
+            std::future::ready(Ok(serde_json::Value::Null))
+        }
+    });
     let rehearsals = host.rehearsals.clone();
     pages.action(breakwater_rehearsal::LIST_PATH, move |_| std::future::ready(Ok(json!(rehearsals.switches()))));
     pages.set_status({

@@ -9,6 +9,10 @@ use breakwater_transport::Transport;
 use breakwater_types::Formats;
 use std::sync::Arc;
 
+pub fn folder(common: &breakwater_node::Common) -> std::path::PathBuf {
+    common.data_dir.join("blobs")
+}
+
 /// Every control node holds chunks.
 pub async fn start(
     settings: &Settings,
@@ -26,7 +30,7 @@ pub async fn start(
         holders: common.control.iter().map(|control| control.name.clone()).collect(),
         formats,
         clock: common.clock(),
-        dir: common.data_dir.join("blobs"),
+        dir: folder(common),
         disk: settings.power_loss.disk(),
         provider,
     };

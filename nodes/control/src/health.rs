@@ -28,6 +28,10 @@ impl Health {
         failure.or_else(|| self.services.get()?.0.blobs.failure())
     }
 
+    pub fn platform(&self) -> Option<&Arc<Platform>> {
+        self.services.get().map(|(platform, _)| platform)
+    }
+
     pub fn watch(&self, platform: &Arc<Platform>, endpoints: Endpoints) {
         platform.tasks.spawn(FindDegraded { endpoints: endpoints.clone(), degraded: self.degraded.clone() });
         tokio::spawn(crate::names::start_when_needed(platform.clone(), endpoints.clone()));

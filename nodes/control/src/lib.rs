@@ -1,6 +1,7 @@
 //! `control-node`: the region's front door and the control plane.
 //! Its whole code: the binary, and the ones that tests build of it, only call [`main`].
 
+mod backup;
 mod blobs;
 mod calls;
 mod database_certificates;

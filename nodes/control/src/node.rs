@@ -88,6 +88,7 @@ impl Node {
             crate::topology::start(&base.platform, &stores.groups, &base.tables, &endpoints, base.controller.clone());
         health.watch(&base.platform, endpoints);
         breakwater_dynamodb_management::throttling::serve(&base.tables, pages);
+        breakwater_dynamodb_management::lost_writes::serve(&base.tables, pages);
         serving::register_metrics(&base, &stores, &identities, pages);
         let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, web, pages).await?;
         breakwater_topology::samples::serve(&network.transport, &front, &stores.groups);

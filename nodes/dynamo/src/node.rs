@@ -23,6 +23,7 @@ use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_rehearsal::Rehearsals;
+use breakwater_replicas::{Exporter, restore_and_recover, restore_disk_id};
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
 use breakwater_topology::api_faults;
@@ -166,6 +167,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         let (settings, transport, meta) = (front_settings.clone(), transport.clone(), meta.clone());
         move || work_without_me(settings.clone(), transport.clone(), meta.clone())
     };
+    restore_disk_id(&common)?;
     let member = Member::open_or_rebuild(place, &work_without_me, &|why| pages.not_ready(why)).await?;
     opened.get_or_init(|| member.clone());
     remove_legacy_key(&common.identity_dir)?;
@@ -181,6 +183,12 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         registry.register_collector(Box::new(CertificateMetrics(certificate.clone())));
         registry.register_collector(Box::new(GroupMetrics::new(&groups)));
     });
+    restore_and_recover(&common, groups.clone(), pages, |_| Ok(Vec::new())).await?;
+    let exporter = Exporter::start(&common, &member, &groups, &transport);
+    breakwater_backup_contract::serve(&common.run_dir, move || {
+        let mut session = exporter.session();
+        Box::new(move |request, output| session.handle(request, output))
+    })?;
     let keys = Arc::new(DerivedKeys::default());
     keys::load(&*member.store, &keys);
     tokio::spawn(keys::follow(transport.clone(), control.clone(), member.store.clone(), keys.clone()));

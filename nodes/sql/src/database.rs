@@ -14,6 +14,7 @@ mod encryption;
 mod engine;
 mod lags;
 mod primary;
+pub mod region_backup;
 mod replica_standby;
 mod resizing;
 
@@ -240,6 +241,9 @@ where
         let Some((revision, record)) = current.filter(|(_, record)| is_assigned_to(record, &me)) else {
             return self.remove().await;
         };
+        if !self.is_started() {
+            self.import(&record).await?;
+        }
         let programs = self.installed_programs(&record)?;
         let is_primary = record.source.is_none() && record.group.primary == me;
         self.detect_exit().await;

@@ -13,6 +13,7 @@ use crate::region::Region;
 use crate::settings::Settings;
 use crate::storage::{MYSQL_FOLDER, Storage};
 use anyhow::{Context, Result};
+use breakwater_backup_contract::Restore;
 use breakwater_bootstrap::JoiningNode;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
@@ -39,6 +40,7 @@ pub struct Host {
     pub region: Region,
     pub address: IpAddr,
     pub data: PathBuf,
+    pub restore: Restore,
     pub identity: PathBuf,
     pub log: PathBuf,
     pub installed: Arc<Installed>,
@@ -132,6 +134,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         region,
         address: common.address,
         data: common.data_dir.clone(),
+        restore: Restore::new(&common.data_dir, &common.run_dir),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
         installed: Installed::start(settings.engines.clone()),
@@ -161,6 +164,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     tokio::spawn(metrics::run(host.clone(), minute));
     let iam_auth = Listener::bind(common.at(iam_auth::PORT)).await.context("IAM authentication port")?;
     tokio::spawn(iam_auth::run(host.clone(), iam_auth));
+    crate::database::region_backup::serve(host.clone(), &common.run_dir)?;
     joining.serve(stopping).await?;
     joining.announce().await?;
     Ok(host)

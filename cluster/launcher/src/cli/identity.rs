@@ -63,3 +63,13 @@ fn stored_keys(region: &Region) -> impl Iterator<Item = StoredKey> {
         Some(StoredKey { account, profile: header.trim_matches(['[', ']']).to_owned(), credentials })
     })
 }
+
+/// Writes the AWS profiles of the accounts that `account create` has added.
+pub fn write_profiles(region: &Region) -> Result<()> {
+    stored_keys(region).try_for_each(|key| {
+        let Credentials { access_key_id, secret_access_key, .. } = key.credentials;
+        let admin =
+            crate::AdminCredentials { access_key_id, secret_access_key, account_id: key.account, root_password: None };
+        region.write_profile_of(&key.profile, &admin)
+    })
+}

@@ -3,14 +3,18 @@
 use super::RegionArgs;
 use super::input::hidden_line;
 use super::output::{print, say};
+use crate::waiting::retry;
 use crate::{Host, Region};
-use anyhow::{Result, bail};
-use breakwater_identity::{delete_unseal_key, seal_by_shares};
+use anyhow::{Context, Result, bail, ensure};
+use breakwater_identity::{RootKey, SharedRoot, delete_unseal_key, seal_by_shares};
 use breakwater_types::NodeKind;
 use clap::Subcommand;
 use rustix::termios::isatty;
 use serde_json::json;
 use std::io;
+use std::time::Duration;
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub enum Kms {
@@ -28,6 +32,15 @@ pub enum Kms {
     },
     /// Unseals the root key with shares from standard input, one per line.
     Unseal,
+    /// Prints new key shares, given enough of the current ones on standard input. Those then unseal no host.
+    Rekey {
+        /// Number of key shares to print, one for each operator.
+        #[arg(long, default_value_t = 5)]
+        shares: u8,
+        /// Number of shares needed to unseal.
+        #[arg(long, default_value_t = 3)]
+        threshold: u8,
+    },
 }
 
 impl Kms {
@@ -37,6 +50,7 @@ impl Kms {
             Kms::Seal { token: true, .. } => seal_by_tokens(&region),
             Kms::Seal { shares, threshold, .. } => seal(&region, threshold, shares),
             Kms::Unseal => unseal(&region),
+            Kms::Rekey { shares, threshold } => rekey(&region, threshold, shares),
         }
     }
 }
@@ -65,6 +79,43 @@ fn seal(region: &Region, threshold: u8, shares: u8) -> Result<()> {
         region.hints.command("kms unseal")
     ));
     Ok(())
+}
+
+/// Reads shares until they open one of the hosts' copies, which differ only after an interrupted `rekey`.
+fn read_root_key(copies: Vec<SharedRoot>) -> Result<RootKey> {
+    let mut attempts = Vec::from_iter(copies.into_iter().map(|copy| (copy, Vec::new())));
+    loop {
+        eprintln!("Enter one of the current shares:");
+        let line = hidden_line()?.context("too few shares were given, so nothing has changed")?;
+        for index in (0..attempts.len()).rev().filter(|_| !line.trim().is_empty()) {
+            let (copy, given) = &mut attempts[index];
+            match copy.add(given, &line) {
+                Ok(Some(root)) => return Ok(root),
+                Ok(None) => {}
+                Err(error) if attempts.len() == 1 => return Err(error.into()),
+                Err(_) => drop(attempts.remove(index)),
+            }
+        }
+    }
+}
+
+fn rekey(region: &Region, threshold: u8, shares: u8) -> Result<()> {
+    let _lock = crate::upgrade::lock(region)?;
+    let copies = SharedRoot::all(&region.root)?;
+    ensure!(!copies.is_empty(), "the root key has no shares: {} creates them", region.hints.command("kms seal"));
+    ensure!((2..=shares).contains(&threshold), "the threshold must be at least 2 and at most the number of shares");
+    let (sealed, texts) = SharedRoot::new(&read_root_key(copies)?, threshold, shares)?;
+    // The current shares must work until the new ones are printed.
+    ensure!(texts.iter().all(|text| print(text).is_ok()), "failed to print the new shares, so nothing has changed");
+    sealed.store(&region.root)?;
+    eprintln!("\nThese shares won't be shown again. Backups from before now still need the previous ones.");
+    Ok(())
+}
+
+/// For kms-nodes that have just been started.
+pub fn unseal_when_waiting(region: &Region) -> Result<()> {
+    retry(START_TIMEOUT, || kms_hosts(region).try_for_each(|host| region.ask(host, "/unseal", "{}").map(drop)))?;
+    unseal(region)
 }
 
 fn unseal(region: &Region) -> Result<()> {

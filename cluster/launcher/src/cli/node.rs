@@ -30,6 +30,14 @@ pub enum Node {
         #[arg(long)]
         now: bool,
     },
+    /// Revokes a host of any kind, starts an empty one in its place, and waits until that has its copies.
+    Replace {
+        /// A host, such as control-node-b1.
+        host: String,
+        /// Replace it although it has the only copy of a database, a cache or a volume.
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Lists the data nodes with their state, replicas, leaders and size.
     List {
         /// Print JSON.
@@ -55,6 +63,10 @@ impl Node {
             Node::Remove { node, now } => {
                 data_nodes::remove(&region, node, *now, &mut report)?;
                 say(&format!("removed {node}"));
+            }
+            Node::Replace { host, accept_loss } => {
+                crate::recovery::replace(&region, host, *accept_loss, &mut report)?;
+                say(&format!("replaced {host}"));
             }
             Node::List { json: true } => print(&json!({"nodes": data_nodes::list(&region)?}).to_string())?,
             Node::List { json: false } => list(&region)?,

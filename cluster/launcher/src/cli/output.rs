@@ -13,3 +13,8 @@ pub fn print(text: &str) -> std::io::Result<()> {
 pub fn say(text: &str) {
     let _ = print(text);
 }
+
+/// Reports one step of a command, indented.
+pub fn step(text: &str) {
+    say(&format!("  {text}"));
+}

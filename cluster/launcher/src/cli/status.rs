@@ -73,6 +73,8 @@ impl ShowStatus {
             status.rehearsals = faults::rehearsal::list(&region, &status);
             // After the hosts: `up --init` publishes its progress before it starts them.
             status.problems.extend(init_hooks::problem(&region));
+            status.problems.extend(crate::backup::schedule::problem(&region));
+            status.problems.extend(crate::backup::restore::must_be_finished(&region).err().map(|it| it.to_string()));
             if self.json {
                 print(&serde_json::to_string(&status)?)?;
             } else if self.watch {

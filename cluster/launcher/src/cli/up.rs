@@ -3,6 +3,8 @@
 use super::RegionArgs;
 use super::input::hidden_line;
 use super::output::say;
+use super::restore::{self, SourceOptions};
+use crate::backup::restore::{Restoring, is_unfinished, must_be_finished, release_hosts};
 use crate::init_hooks::{self, InitOptions};
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
@@ -29,11 +31,35 @@ Environment:
 #[derive(Args)]
 #[command(after_help = ENVIRONMENT)]
 pub struct Up {
+    /// At the first start, restores the newest backup in this folder or s3://BUCKET/PREFIX.
+    #[arg(long, value_name = "BACKUP", requires = "key")]
+    from: Option<String>,
+    #[command(flatten)]
+    start: Start,
+    #[command(flatten)]
+    source: SourceOptions,
+}
+
+impl Up {
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        let root = args.folder()?;
+        let is_first_start = is_unfinished(&root) || !root.join("region.json").exists();
+        if self.from.is_some() && !is_first_start {
+            self.start.report("the region exists, so it keeps its data, and --from has no effect");
+        }
+        let from = self.from.as_ref().filter(|_| is_first_start);
+        self.start.run(args, &|| from.map(|target| self.source.begin(target, &self.start, true, args)).transpose())
+    }
+}
+
+// `restore` has these options too.
+#[derive(Args)]
+pub struct Start {
     /// Prints only errors, and the names and output of init hooks.
     #[arg(long)]
     quiet: bool,
     #[command(flatten)]
-    options: StartOptions,
+    pub options: StartOptions,
     #[command(flatten)]
     init: InitOptions,
     /// Switches rehearsal mode on for the region, with these behaviours: default, all, or as for `chaos rehearsal on`.
@@ -68,7 +94,13 @@ pub struct Up {
     no_host_commands: bool,
 }
 
-impl Up {
+impl Start {
+    pub fn report(&self, line: &str) {
+        if !self.quiet {
+            say(&format!("  {line}"));
+        }
+    }
+
     fn changes(&self) -> Result<Vec<Change>> {
         let removals = self.unset.iter().map(|name| Change::unset(name));
         let assignments = self.set.iter().map(|assignment| {
@@ -84,22 +116,22 @@ impl Up {
         removals.chain(assignments).chain(flags).collect()
     }
 
-    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+    pub fn run(&self, args: &RegionArgs, begin_restore: &dyn Fn() -> Result<Option<Restoring>>) -> Result<()> {
         let began = Instant::now();
-        let mut region = args.open(self.options.settings(&args.name))?;
         let mut report_hooks = |line: &str| say(&format!("  {line}"));
-        let mut report = |line: &str| {
-            if !self.quiet {
-                say(&format!("  {line}"));
-            }
-        };
-        region.must_have(&self.options)?;
+        let mut report = |line: &str| self.report(line);
         let key = AdminKey::from_environment()?;
-        region.must_have_key(key.as_ref())?;
         let changes = self.changes()?;
         let hooks = self.init.discover()?;
         let rehearsed = Vec::from_iter(self.rehearsal.iter().filter(|name| !name.is_empty()));
         let rehearsed = Behaviours::parse(&rehearsed).map_err(anyhow::Error::msg)?;
+        let restoring = begin_restore()?;
+        let mut region = args.open(self.options.settings(&args.name))?;
+        if restoring.is_none() {
+            must_be_finished(&region)?;
+        }
+        region.must_have(&self.options)?;
+        region.must_have_key(key.as_ref())?;
         if args.docker {
             ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
             ensure!(!self.no_host_commands, "for containers, docker-compose.yml sets BREAKWATER_HOST_COMMANDS");
@@ -127,15 +159,18 @@ impl Up {
         }
         // An interrupted `node remove` may have taken a node off the lists.
         data_nodes::publish(&region)?;
+        let restored = restoring.map(|restoring| restore::import(&region, restoring, self)).transpose()?;
         let hooks = hooks.map(|hooks| hooks.begin(&region, &mut report_hooks)).transpose()?;
         let before = region.restart_counts();
         faults::hosts::record_start_of_all(&region);
         region.start(&mut report)?;
+        release_hosts(&region)?;
         if let Err(error) = faults::controller_process::start(&region) {
             report(&format!("the console's buttons and FIS can't act on hosts: {error:#}"));
         }
         region.wait_started(READY_TIMEOUT, &before, &mut report)?;
         region.write_profile()?;
+        restored.map_or(Ok(()), |items| restore::finish(&region, &items, self))?;
         if !rehearsed.is_empty() {
             let switches = faults::rehearsal::switch_on(&region, None, rehearsed, None, None)?;
             switches.iter().for_each(|switch| report(&switch.to_string()));

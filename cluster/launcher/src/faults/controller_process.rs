@@ -18,6 +18,10 @@ fn pid_path(region: &Region) -> PathBuf {
     ledger::folder(region).join("controller.pid")
 }
 
+pub fn is_running(region: &Region) -> bool {
+    pid_file::running(&pid_path(region)).is_some()
+}
+
 pub fn is_current_process(region: &Region) -> bool {
     let recorded = fs::read_to_string(pid_path(region)).unwrap_or_default();
     recorded.split(' ').next() == Some(&std::process::id().to_string())

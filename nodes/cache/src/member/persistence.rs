@@ -4,6 +4,7 @@ use super::Member;
 use crate::copies;
 use crate::error::CacheError;
 use crate::redis::{self, DUMP, Session};
+use crate::region_backup;
 use crate::sealed_dump::{self, SEALED_DUMP, link_to_memory, memory_file};
 use crate::server::Server;
 use breakwater_cache_contract::copies::CompleteCopy;
@@ -27,6 +28,13 @@ pub(super) struct Dump {
     pub memory: Option<File>,
     /// The file has to be removed once the server has loaded it.
     pub is_temporary: bool,
+}
+
+/// The first data of a primary.
+#[derive(Clone, Copy)]
+enum Seed<'a> {
+    Snapshot(&'a CompleteCopy),
+    RegionBackup,
 }
 
 fn write_failed(error: io::Error) -> CacheError {
@@ -63,7 +71,10 @@ impl Member {
     /// Provides what the server loads: its saved data if that is current, or else the seed of a new cache.
     pub(super) async fn prepare_dump(&mut self, programs: &Programs, record: &CacheRecord) -> Result<Dump, CacheError> {
         let is_new = record.group.generation == 1 && record.group.is_promoting && record.group.primary == self.key.1;
-        let seed = record.seed.as_ref().filter(|_| is_new);
+        let seed = match record.group.primary == self.key.1 && region_backup::is_pending(&self.host, &record.id)? {
+            true => Some(Seed::RegionBackup),
+            false => record.seed.as_ref().filter(|_| is_new).map(Seed::Snapshot),
+        };
         if record.is_encrypted_at_rest() {
             return self.prepare_dump_in_memory(record, seed).await;
         }
@@ -74,7 +85,7 @@ impl Member {
         let seed = seed.filter(|_| !dump.exists());
         if let Some(copy) = seed {
             let part = dump.with_extension("part");
-            let fetched = copies::fetch(&self.host, record, copy, File::create(&part)).await;
+            let fetched = self.fetch_seed(record, copy, File::create(&part)).await;
             // A partial copy would keep a full disk full.
             fetched.inspect_err(|_| drop(fs::remove_file(&part)))?;
             programs.chown(&part).and_then(|()| fs::rename(&part, &dump)).map_err(write_failed)?;
@@ -82,10 +93,17 @@ impl Member {
         Ok(Dump { memory: None, is_temporary: seed.is_some() })
     }
 
+    async fn fetch_seed(&self, record: &CacheRecord, seed: Seed<'_>, file: io::Result<File>) -> Result<(), CacheError> {
+        match seed {
+            Seed::Snapshot(copy) => copies::fetch(&self.host, record, copy, file).await,
+            Seed::RegionBackup => region_backup::fetch(&self.host, &record.id, file.map_err(write_failed)?).await,
+        }
+    }
+
     async fn prepare_dump_in_memory(
         &mut self,
         record: &CacheRecord,
-        seed: Option<&CompleteCopy>,
+        seed: Option<Seed<'_>>,
     ) -> Result<Dump, CacheError> {
         if record.data_key.is_some() && self.cipher.is_none() {
             self.cipher = Some(copies::fetch_key(&self.host, &record.id).await?);
@@ -103,7 +121,7 @@ impl Member {
                 Err(error) => return Err(CacheError::context("failed to read the saved data", error)),
             }
         } else if let Some(copy) = seed {
-            copies::fetch(&self.host, record, copy, memory.try_clone()).await?;
+            self.fetch_seed(record, copy, memory.try_clone()).await?;
             has_data = true;
         }
         let dump = self.folder.join(DUMP);

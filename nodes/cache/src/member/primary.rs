@@ -49,6 +49,7 @@ impl Member {
                     return Ok(());
                 }
                 self.start_redis(record).await?;
+                crate::region_backup::complete(&self.host, &record.id)?;
                 self.await_cluster(record).await;
                 self.resume_export(record).await;
                 self.start_accepting_writes(generation);

@@ -212,9 +212,14 @@ impl Functions {
         if *count.borrow() == 0 {
             return;
         }
-        self.pool.lock().retire_all();
+        self.retire_environments();
         drop(tokio::time::timeout(DRAIN_TIMEOUT, count.wait_for(|count| *count == 0)).await);
         tokio::time::sleep(OUTPUT_DELAY).await;
+    }
+
+    /// Each environment stops after its current call, for example because it lacks the region's next CA.
+    pub fn retire_environments(&self) {
+        self.pool.lock().retire_all();
     }
 
     /// Functions often ask for far more than they use, and must still run on a small machine.

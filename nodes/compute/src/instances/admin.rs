@@ -39,6 +39,10 @@ pub fn register(host: &Arc<Host>, pages: &Pages) {
             }
         });
     }
+    pages.action("/instances/boots", {
+        let host = host.clone();
+        move |_| std::future::ready(Ok(host.running.borrow().values().map(|it| (it.id.clone(), it.pid)).collect()))
+    });
     pages.action("/instances/host-loss", {
         let host = host.clone();
         move |_| {

@@ -4,7 +4,7 @@
 //! Both hold at most a few packs and segments in memory, whatever the size of the volume.
 
 mod chunks;
-mod image;
+pub mod image;
 mod reader;
 mod remote;
 #[cfg(test)]

@@ -33,7 +33,7 @@ const PAUSE_INTERVAL: Duration = Duration::from_millis(1);
 /// A sparse, raw image that reads as plaintext. It is removed when dropped, and is encrypted on disk if its volume is.
 pub struct VolumeCopy {
     pub path: PathBuf,
-    stored: PathBuf,
+    pub(super) stored: PathBuf,
     host: Arc<Host>,
     volume_id: String,
 }
@@ -67,15 +67,25 @@ fn own_prefix() -> &'static str {
 
 /// Copies a volume at one point in time, with a consistent file system that has everything that was synced.
 pub async fn copy(host: &Arc<Host>, volume: &Volume) -> Result<VolumeCopy> {
+    create(host, volume, true).await
+}
+
+/// Like [`copy`], for a caller that reads only the stored file. It works while the volume's KMS key is disabled.
+pub(super) async fn copy_stored(host: &Arc<Host>, volume: &Volume) -> Result<VolumeCopy> {
+    create(host, volume, false).await
+}
+
+async fn create(host: &Arc<Host>, volume: &Volume, needs_plaintext: bool) -> Result<VolumeCopy> {
     let store = Store::open(host).await?;
     let _lock = lock(host, &volume.id).await;
     let directory = store.directory(host, &volume.id).await?;
     let image = File::open(directory.join(IMAGE)).context("failed to open the volume")?;
     let name = format!("{}{:x}", own_prefix(), rand::random::<u64>());
-    let path = encryption::unlock(host, volume).await?.join(&name);
+    let device = Device::read(store, &volume.id);
+    let is_unlocked = needs_plaintext || device.is_some();
+    let path = if is_unlocked { encryption::unlock(host, volume).await?.join(&name) } else { directory.join(&name) };
     let copy = VolumeCopy { path, stored: directory.join(name), host: host.clone(), volume_id: volume.id.clone() };
     let target = image_file::create(&copy.stored)?;
-    let device = Device::read(store, &volume.id);
     if let Some(device) =
         device.clone().filter(|device| device.number.is_none() && device.is_added && device.is_busy(store))
         && let Err(error) = step::run(host, &Step::Flush(device), Stdio::null()).await
@@ -95,7 +105,7 @@ pub async fn copy(host: &Arc<Host>, volume: &Volume) -> Result<VolumeCopy> {
         resume(store, &device, suspension).await?;
     }
     copied.context("failed to copy the volume")?;
-    if !host.sandbox.is_privileged() {
+    if is_unlocked && !host.sandbox.is_privileged() {
         file_system::repair(host, &image_file::open(&copy.path)?).await?;
     }
     Ok(copy)

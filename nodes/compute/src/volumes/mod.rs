@@ -18,6 +18,7 @@ mod mount_options;
 mod mounting;
 pub mod pauses;
 mod reconcile;
+pub mod region_backup;
 mod requests;
 mod step;
 mod store;

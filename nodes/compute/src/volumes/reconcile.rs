@@ -278,7 +278,7 @@ async fn remove_orphan(host: Arc<Host>, id: String) -> bool {
 }
 
 /// Sends a report, and waits for the record to change, so that the report isn't repeated at once.
-async fn report(host: &Host, volume: &Volume, event: VolumeEvent) -> Result<()> {
+pub async fn report(host: &Host, volume: &Volume, event: VolumeEvent) -> Result<()> {
     let request = VolumeRequest::Report { account: volume.account.clone(), id: volume.id.clone(), event };
     host.control.call::<()>(&ControlRequest::Volume(request), CALL_TIMEOUT).await?;
     let has_changed = || (host.view.get::<Volume>(&volume.account, &volume.id).as_ref() != Some(volume)).then_some(());

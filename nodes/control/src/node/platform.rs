@@ -13,6 +13,7 @@ use anyhow::{Context, Result};
 use breakwater_audit::{DataEvents, Spool, trails};
 use breakwater_aws::Call;
 use breakwater_aws::audit::{DataCall, Pending};
+use breakwater_backup_contract::Restore;
 use breakwater_consensus::Group;
 use breakwater_dynamodb as dynamodb;
 use breakwater_faults_contract::hosts::CRASH_MARKERS;
@@ -20,6 +21,7 @@ use breakwater_meta::Mirror;
 use breakwater_rehearsal::Rehearsals;
 use breakwater_resources::{Leadership, Platform, Tasks, crash_guard};
 use breakwater_types::{Scope, SharedClock};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -57,6 +59,7 @@ impl Base {
         let spool = start_spool(settings, network, stores, &front).await?;
         let blobs =
             blobs::start(settings, stores.keys.clone(), transport, meta, nodes.clone(), formats.clone()).await?;
+        crate::backup::import_blobs(blobs.clone(), restore(settings)).await?;
         let gateway = Arc::new(FrontGateway {
             front: OnceLock::new(),
             meta: meta.clone(),
@@ -100,7 +103,12 @@ impl Base {
     }
 }
 
-/// No task may run before the counts of crashes are known.
+fn restore(settings: &Settings) -> Restore {
+    Restore::new(&settings.common.data_dir, &settings.common.run_dir)
+}
+
+/// No task may run before the counts of crashes are known. The leader's tasks also wait for the end of a restore, during
+/// which they would take servers and instances for failed.
 async fn start_tasks(settings: &Settings, network: &Network, stores: &Stores, clock: &SharedClock) -> Result<Tasks> {
     let (meta, deadline) = (network.meta.clone(), Instant::now() + START_TIMEOUT);
     let crashes = Mirror::start(meta.clone(), crash_guard::PREFIX.to_vec());
@@ -110,10 +118,17 @@ async fn start_tasks(settings: &Settings, network: &Network, stores: &Stores, cl
     crash_guard::start(&markers, meta.clone(), crashes, clock.clone(), stores.formats.clone())
         .context("markers of tasks")?;
     let group = stores.meta_group.clone();
-    let tasks = Tasks::start(meta, Leadership(Arc::new(move || group.is_leader().then(|| group.leader().term))));
+    let restore = restore(settings);
+    let is_restored = Arc::new(AtomicBool::new(!restore.is_running()));
+    let may_lead = is_restored.clone();
+    let term = move || (may_lead.load(Ordering::Relaxed) && group.is_leader()).then(|| group.leader().term);
+    let tasks = Tasks::start(meta, Leadership(Arc::new(term)));
     let (group, notified) = (stores.meta_group.clone(), tasks.clone());
     tokio::spawn(async move {
         let mut leader = group.leader();
+        restore.finished().await;
+        is_restored.store(true, Ordering::Relaxed);
+        notified.notify_leader_changed();
         loop {
             leader = group.leader_changed(&leader).await;
             notified.notify_leader_changed();

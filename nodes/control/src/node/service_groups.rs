@@ -56,6 +56,7 @@ impl ServiceGroups {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };
+        let controls = founders.values().cloned().collect();
         let parts = (self.groups, founders, machine, cell);
         let start: StartGroup = Box::new(move || {
             let (groups, founders, machine, cell) = parts.clone();
@@ -64,7 +65,7 @@ impl ServiceGroups {
                 Ok(cell.get_or_init(|| group).clone())
             })
         });
-        run_group(id, first_format, start, self.formats, self.nodes).await;
+        run_group(id, first_format, start, self.formats, controls, self.nodes).await;
     }
 }
 

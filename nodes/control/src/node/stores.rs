@@ -1,6 +1,7 @@
 //! This node's replicas of the control store, the audit events and the metrics.
 
 use super::network::Network;
+use crate::backup;
 use crate::health::Health;
 use crate::members;
 use crate::settings::Settings;
@@ -16,6 +17,7 @@ use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, formats, rem
 use breakwater_metrics_store::MetricsService;
 use breakwater_net::Listener;
 use breakwater_node::Pages;
+use breakwater_replicas::{Exporter, restore_and_recover, restore_disk_id};
 use breakwater_resources::{Pass, Task, TaskError, Tasks};
 use breakwater_storage::KeyProvider;
 use breakwater_types::formats::{EVENTS, Formats, METRICS};
@@ -71,6 +73,7 @@ async fn open_member(settings: &Settings, network: &Network, pages: &Pages) -> R
             revision.map(|_| ()).map_err(|e| e.to_string())
         })
     };
+    restore_disk_id(common)?;
     let member = Member::open_or_rebuild(place, &others_have_quorum, &report).await?;
     Ok((member, store_keys))
 }
@@ -106,6 +109,8 @@ impl Stores {
             &[NodeKind::Control],
             Default::default(),
         );
+        restore_and_recover(common, groups.clone(), pages, backup::commands_after_loss).await?;
+        backup::serve(common, Exporter::start(common, &member, &groups, transport), health.clone())?;
         pages.register(|registry| {
             registry.register_collector(Box::new(CertificateMetrics(certificate.clone())));
             registry.register_collector(Box::new(GroupMetrics::new(&groups)));
@@ -159,9 +164,10 @@ impl Stores {
     pub fn maintain(&self, settings: &Settings, meta: &MetaClient, nodes: &Arc<Mirror>, tasks: &Tasks) {
         let Stores { groups, meta_group, audit, series, founders, .. } = self;
         tasks.spawn(RaiseFormat(meta.clone()));
-        tokio::spawn(members::follow(meta_group.clone(), nodes.clone()));
+        let controls = Vec::from_iter(founders.values().cloned());
+        tokio::spawn(members::follow(meta_group.clone(), controls.clone(), nodes.clone()));
         let run = |id, first_format, start: StartGroup| {
-            tokio::spawn(run_group(id, first_format, start, self.formats.clone(), nodes.clone()));
+            tokio::spawn(run_group(id, first_format, start, self.formats.clone(), controls.clone(), nodes.clone()));
         };
         run(GroupId::AUDIT, EVENTS, {
             let (audit, groups, founders) = (audit.clone(), groups.clone(), founders.clone());
@@ -197,11 +203,18 @@ pub async fn wait_for_format(formats: &Formats, format: u32) {
 
 /// Starts this node's replica of a group once all nodes know the group, which is from `first_format` on, and maintains
 /// its members.
-pub async fn run_group(id: GroupId, first_format: u32, start: StartGroup, formats: Arc<Formats>, nodes: Arc<Mirror>) {
+pub async fn run_group(
+    id: GroupId,
+    first_format: u32,
+    start: StartGroup,
+    formats: Arc<Formats>,
+    controls: Vec<NodeName>,
+    nodes: Arc<Mirror>,
+) {
     wait_for_format(&formats, first_format).await;
     loop {
         match start().await {
-            Ok(group) => return members::follow(group, nodes).await,
+            Ok(group) => return members::follow(group, controls, nodes).await,
             Err(e) => tracing::error!(error = %e, group = %id, "failed to start replica, will retry"),
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -1,5 +1,6 @@
 //! What the supervisor needs of a database engine.
 
+use super::region_backup::RestoreReader;
 use crate::error::SqlError;
 use breakwater_sql_contract::{DatabaseRecord, Restore, StorageKey};
 use breakwater_types::NodeName;
@@ -46,6 +47,14 @@ pub trait Engine {
         restore: &Restore,
         key: Option<Arc<StorageKey>>,
     ) -> Result<(), SqlError>;
+    /// Creates the files from a copy of a running server. Afterwards no server is running.
+    async fn import_files(
+        &self,
+        programs: &Self::Programs,
+        record: &DatabaseRecord,
+        copy: &mut RestoreReader,
+    ) -> Result<(), SqlError>;
+
     /// Stops receiving from the previous primary, replays all that was received, and saves the state of a primary.
     /// Fails with [`SqlError::ReplayIncomplete`] if the replay stands still.
     async fn promote(&mut self, programs: &Self::Programs, record: &DatabaseRecord) -> Result<(), SqlError>;

@@ -43,9 +43,10 @@ mod tls;
 mod tools;
 mod users;
 
+use crate::database::region_backup::RestoreReader;
 use crate::database::{Database, Engine, Shutdown};
 use crate::error::SqlError;
-pub use archive::LiveServers;
+pub use archive::{LiveServers, start_copy};
 use breakwater_sql_contract::{DatabaseRecord, Restore, StorageKey};
 use breakwater_types::NodeName;
 use running::{Role, Running};
@@ -125,6 +126,15 @@ impl Engine for Database<Mysql> {
     ) -> Result<(), SqlError> {
         let (home, log) = (&self.files, &self.log());
         archive::RestoreJob { host: &self.host, tools, home, log, record, restore, key }.run().await
+    }
+
+    async fn import_files(
+        &self,
+        tools: &Tools,
+        record: &DatabaseRecord,
+        copy: &mut RestoreReader,
+    ) -> Result<(), SqlError> {
+        archive::Target { tools, home: &self.files, record, log: &self.log() }.unpack(copy).await?.stop().await
     }
 
     async fn promote(&mut self, tools: &Tools, record: &DatabaseRecord) -> Result<(), SqlError> {

@@ -4,8 +4,6 @@
 //! Under root, each database has a user of its own. Under any user, the programs are started through
 //! `nodes/sql/confine`, which restricts them to their folder and to the system's programs and libraries.
 
-use super::home::DATA;
-use super::plugins;
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_sql_contract::DATABASES_MAX;
 use breakwater_supervisor::Programs;
@@ -14,7 +12,6 @@ use std::ffi::c_long;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::sync::{LazyLock, Once, OnceLock};
 use tokio::process::Command;
@@ -71,7 +68,7 @@ pub fn limitation() -> Option<&'static str> {
     })
 }
 
-/// Returns the user and group id of a database. A region is identified by its CA's certificate.
+/// Returns the user and group id of a database. A region is identified by its first CA's certificate.
 pub fn user_id(ca_pem: &[u8], number: u16) -> u32 {
     let hash = digest(&SHA256, ca_pem);
     let block = hash.as_ref().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)) % BLOCKS;
@@ -90,28 +87,6 @@ fn is_mapped(map: &str, id: u32) -> bool {
         let numbers: Vec<u64> = line.split_whitespace().filter_map(|number| number.parse().ok()).collect();
         matches!(numbers[..], [first, _, count] if (first..first + count).contains(&id.into()))
     })
-}
-
-/// Gives a server's files to the owner of its folder, if the region has been moved to a machine with other ids.
-pub fn adopt_files(home: &Path) -> io::Result<()> {
-    fn transfer(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
-        if fs::symlink_metadata(path)?.is_dir() {
-            fs::read_dir(path)?.try_for_each(|entry| transfer(&entry?.path(), owner))?;
-        }
-        lchown(path, Some(owner.uid()), Some(owner.gid()))
-    }
-    let owner = fs::metadata(home)?;
-    if !fs::symlink_metadata(home.join(DATA)).is_ok_and(|data| data.uid() != owner.uid()) {
-        return Ok(());
-    }
-    // The data directory comes last, so that an interrupted transfer is repeated.
-    for entry in fs::read_dir(home)? {
-        let entry = entry?;
-        if entry.file_name() != DATA && entry.file_name() != plugins::FOLDER {
-            transfer(&entry.path(), &owner)?;
-        }
-    }
-    transfer(&home.join(DATA), &owner)
 }
 
 /// Returns the path of the launcher. It is a sealed file in memory that child processes inherit, because they can
@@ -161,6 +136,7 @@ pub fn command(programs: &Programs, prefix: &Path, home: &Path, writable: &[&str
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mysql::home::DATA;
 
     #[test]
     fn a_container_may_lack_the_ids_of_a_region() {

@@ -37,7 +37,7 @@ pub struct Tools {
 impl Tools {
     pub fn of(host: &Host, record: &DatabaseRecord) -> Result<Tools, SqlError> {
         let installation = Installation::find(host, record.engine, &record.version)?;
-        let user = User::with_id(sandbox::user_id(&std::fs::read(host.identity.join("ca.pem"))?, record.number));
+        let user = User::with_id(sandbox::user_id(&breakwater_identity::first_ca_pem(&host.identity)?, record.number));
         let programs = Programs::new(installation.prefix.join("bin"), user);
         Ok(Tools { installation, programs })
     }
@@ -79,7 +79,7 @@ impl Tools {
 
     /// Installs the libraries that a server loads, and returns the options that locate the server's own files.
     pub fn install_libraries(&self, home: &Path) -> Result<Options, SqlError> {
-        sandbox::adopt_files(home)?;
+        crate::files::adopt(home, DATA, &[plugins::FOLDER])?;
         home::write(&self.programs, &home.join(RUN), Preload::FILE, Preload::library())?;
         mysqlutils::install(&self.programs, home)?;
         plugins::install(&self.installation, home)?;

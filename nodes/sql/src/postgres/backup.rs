@@ -4,6 +4,7 @@ use crate::backups::{Backups, Creator, EarlierState, SCRATCH};
 use crate::ballast;
 use crate::error::SqlError;
 use crate::files::remove_tree;
+use crate::node::Host;
 use crate::piping::Piped;
 use crate::postgres::archiver::{Archiver, number};
 use crate::postgres::config::Primary;
@@ -13,6 +14,7 @@ use crate::postgres::server::clean_up_stale_server;
 use crate::postgres::session::Session;
 use crate::postgres::wal::Segment;
 use breakwater_sql_contract::{CompleteBackup, Restore, RestoreLog};
+use breakwater_supervisor::Programs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,43 @@ struct ScratchGuard(PathBuf);
 impl Drop for ScratchGuard {
     fn drop(&mut self) {
         remove_scratch(&self.0);
+    }
+}
+
+/// A running copy of a server.
+pub struct BaseBackup {
+    session: Session,
+    wal_start: String,
+    pub output: Piped,
+}
+
+impl BaseBackup {
+    pub async fn start(host: &Host, programs: &Programs, files: &Path, port: u16) -> Result<BaseBackup, SqlError> {
+        let session = Session::open(files, port, "postgres").await?;
+        // The temporary slot makes the server retain WAL until the session is closed.
+        let slot = format!("backup_{:016x}", rand::random::<u64>());
+        session
+            .query(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
+            .await?;
+        let rows = session.query("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
+        let wal_start = rows.into_iter().flatten().flatten().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
+
+        let (mut command, visible_dir) = programs.command(files, "pg_basebackup");
+        let own = Primary { address: host.address, port, name: "backup".to_owned(), is_standby: false, external: None };
+        command.args([
+            "-D",
+            "-",
+            "-F",
+            "tar",
+            "-X",
+            "fetch",
+            "-c",
+            "fast",
+            "--no-manifest",
+            "-d",
+            &own.conninfo(&visible_dir),
+        ]);
+        Ok(BaseBackup { session, wal_start, output: Piped::writer("pg_basebackup", command)? })
     }
 }
 
@@ -69,39 +108,10 @@ impl Creator for Archiver {
 
     /// Backs up the server's files, with the WAL that makes them consistent.
     async fn copy_running_server(&self, backup: &str) -> Result<CompleteBackup, SqlError> {
-        let session = Session::open(&self.files, self.port, "postgres").await?;
-        // The temporary slot makes the server retain WAL until the session is closed.
-        let slot = format!("backup_{:016x}", rand::random::<u64>());
-        session
-            .query(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
-            .await?;
-        let rows = session.query("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
-        let wal_start = rows.into_iter().flatten().flatten().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
-
-        let (mut command, visible_dir) = self.programs.command(&self.files, "pg_basebackup");
-        let own = Primary {
-            address: self.host.address,
-            port: self.port,
-            name: "backup".to_owned(),
-            is_standby: false,
-            external: None,
-        };
-        command.args([
-            "-D",
-            "-",
-            "-F",
-            "tar",
-            "-X",
-            "fetch",
-            "-c",
-            "fast",
-            "--no-manifest",
-            "-d",
-            &own.conninfo(&visible_dir),
-        ]);
-        let mut program = Piped::writer("pg_basebackup", command)?;
+        let BaseBackup { session, wal_start, mut output } =
+            BaseBackup::start(&self.host, &self.programs, &self.files, self.port).await?;
         let (pieces, count, bytes) =
-            self.host.region.store_output(backup, &mut program, self.storage.key.clone()).await?;
+            self.host.region.store_output(backup, &mut output, self.storage.key.clone()).await?;
         let rows =
             session.query("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", QUERY_TIMEOUT).await?;
         let completed_unix_ms = number(rows.first().and_then(|row| row.first()))?;

@@ -32,6 +32,9 @@ mod starting;
 pub mod version;
 pub mod wal;
 
+pub use backup::BaseBackup;
+
+use crate::database::region_backup::RestoreReader;
 use crate::database::{Database, Engine, POLL_INTERVAL, QUERY_TIMEOUT, SYNC_TIMEOUT, Shutdown, is_streaming};
 use crate::error::SqlError;
 use archiver::{Archiver, ArchiverTasks};
@@ -213,6 +216,15 @@ impl Engine for Database<Postgres> {
     ) -> Result<(), SqlError> {
         let (files, log) = (&self.files, &self.log());
         restore::Job { host: &self.host, programs, files, log, record, restore, key }.run().await
+    }
+
+    async fn import_files(
+        &self,
+        programs: &Programs,
+        _: &DatabaseRecord,
+        copy: &mut RestoreReader,
+    ) -> Result<(), SqlError> {
+        restore::extract(programs, &self.files, copy).await
     }
 
     async fn promote(&mut self, programs: &Programs, record: &DatabaseRecord) -> Result<(), SqlError> {

@@ -4,7 +4,7 @@ use crate::ballast;
 use crate::error::SqlError;
 use crate::files::remove_tree;
 use crate::node::Host;
-use crate::piping::Piped;
+use crate::piping::{PieceSource, Piped};
 use crate::postgres::config::{Recovery, ServerConfig, configure};
 use crate::postgres::credentials;
 use crate::postgres::diagnosis::fatal_error;
@@ -52,6 +52,17 @@ fn write_sparse(path: &Path, data: &[u8]) -> std::io::Result<()> {
     file.set_len(at + data.len() as u64)
 }
 
+/// Replaces a server's files with those of a tar archive.
+pub async fn extract(programs: &Programs, files: &Path, archive: &mut impl PieceSource) -> Result<(), SqlError> {
+    let _ = remove_tree(files);
+    fs::create_dir_all(files)?;
+    fs::set_permissions(files, fs::Permissions::from_mode(0o700))?;
+    programs.chown(files)?;
+    let (mut command, visible_dir) = programs.command(files, "/bin/tar");
+    command.args(["-x", "-f", "-", "-C", &visible_dir]);
+    Piped::reader("tar", command)?.feed(archive).await
+}
+
 pub struct Job<'a> {
     pub host: &'a Host,
     pub programs: &'a Programs,
@@ -68,20 +79,10 @@ impl Job<'_> {
     /// Restores the files to the state of a stopped primary.
     pub async fn run(&self) -> Result<(), SqlError> {
         let backup = &self.host.region.backup_to_restore(self.restore)?;
-        self.fetch_files(backup).await?;
+        extract(self.programs, self.files, &mut self.host.region.backup_reader(backup, self.key.clone())).await?;
         let Some(log) = &self.restore.log else { return Ok(()) };
         self.fetch_wal(backup, log).await?;
         self.recover(time(log.until_unix_ms)).await
-    }
-
-    async fn fetch_files(&self, backup: &CompleteBackup) -> Result<(), SqlError> {
-        let _ = remove_tree(self.files);
-        fs::create_dir_all(self.files)?;
-        fs::set_permissions(self.files, fs::Permissions::from_mode(0o700))?;
-        self.programs.chown(self.files)?;
-        let (mut command, visible_dir) = self.programs.command(self.files, "/bin/tar");
-        command.args(["-x", "-f", "-", "-C", &visible_dir]);
-        Piped::reader("tar", command)?.feed(&mut self.host.region.backup_reader(backup, self.key.clone())).await
     }
 
     async fn fetch_wal(&self, backup: &CompleteBackup, log: &RestoreLog) -> Result<(), SqlError> {

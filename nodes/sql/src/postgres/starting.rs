@@ -37,6 +37,7 @@ impl Database<Postgres> {
         if self.engine.server.is_some() {
             return Ok(());
         }
+        programs.chown(&self.files).and_then(|()| crate::files::adopt(&self.files, "global", &[]))?;
         let files = self.files.clone();
         tokio::task::spawn_blocking(move || clean_up_stale_server(&files, config.port)).await?;
         let (log, address) = (self.log(), SocketAddr::new(config.address, config.port));

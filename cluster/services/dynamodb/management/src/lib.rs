@@ -10,6 +10,7 @@ mod account_cleanup;
 pub mod backups;
 pub mod balancing;
 mod confirmations;
+pub mod lost_writes;
 mod operations;
 pub mod recovery;
 mod resource_types;

@@ -66,7 +66,7 @@ impl Drop for Copy {
 }
 
 impl Copy {
-    pub fn start(server: Arc<LiveServer>) -> Copy {
+    pub(super) fn start(server: Arc<LiveServer>) -> Copy {
         let (output, pieces) = mpsc::channel(1);
         let task = tokio::spawn(async move {
             let result = Job::run(&server, &output).await;

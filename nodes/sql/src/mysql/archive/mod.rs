@@ -17,6 +17,7 @@ mod unpack;
 
 pub use restore::RestoreJob;
 pub use transfer::{fetch_copy, read_copy};
+pub use unpack::Target;
 
 use super::home;
 use super::server::kill_stale;
@@ -25,6 +26,7 @@ use super::tools::Tools;
 use crate::backups::{Backups, SCRATCH};
 use crate::error::SqlError;
 use crate::node::Host;
+use crate::piping::PieceSource;
 use crate::storage::Storage;
 use archiver::{Archiver, Flushed};
 use breakwater_sql_contract::{ArchiveRecord, DatabaseRecord};
@@ -125,6 +127,10 @@ impl Drop for Tasks {
         self.server.host.live_servers.0.lock().remove(&self.server.id);
         self.server.transfers.close();
     }
+}
+
+pub fn start_copy(host: &Host, id: &str) -> Result<impl PieceSource + use<>, SqlError> {
+    host.live_servers.get(id).map(copy::Copy::start)
 }
 
 /// Stops the server that builds a snapshot, if there is one, and removes its files.
