@@ -63,8 +63,8 @@ class OwnRegion:
         self.environment = {}
         self.command = [BREAKWATER]
 
-    def process(self, *words):
-        environment = {
+    def variables(self):
+        return {
             **os.environ,
             **self.environment,
             "BREAKWATER_NAME": self.name,
@@ -73,10 +73,13 @@ class OwnRegion:
             "AWS_CONFIG_FILE": str(self.directory / "config"),
             "AWS_SHARED_CREDENTIALS_FILE": str(self.directory / "credentials"),
         }
-        return subprocess.run([*self.command, *words], timeout=180, env=environment, capture_output=True, text=True)
 
-    def run(self, *words, check=True):
-        done = self.process(*words)
+    def process(self, *words, stdin=None):
+        command = [*self.command, *words]
+        return subprocess.run(command, input=stdin, timeout=180, env=self.variables(), capture_output=True, text=True)
+
+    def run(self, *words, check=True, stdin=None):
+        done = self.process(*words, stdin=stdin)
         if check and done.returncode != 0:
             taken = listeners() if "in use" in done.stderr else ""
             raise AssertionError(f"{words}: {done.stderr}\n{taken}(kept in {self.directory})")

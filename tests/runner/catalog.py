@@ -63,12 +63,13 @@ CLIENT_GROUPS = {
     "rehearsal": "rehearsal",
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
     "permissions": "derived_permissions indirect_permissions tagging custodian",
+    "recovery": "region_backup region_recovery",
     "region": "",
 }
 
 # They take over four minutes.
 SLOW_JOBS = ("histories", "console", "units", "manual", "clients: replicas", "clients: iam", "clients: region", "clients: caches",
-    "clients: monitoring", "clients: functions")
+    "clients: monitoring", "clients: functions", "clients: recovery")
 
 # Files of client tests that take a minute or more each. A default run has one share of them and of the manual's pages, so
 # none of them may be the only test of a capability.

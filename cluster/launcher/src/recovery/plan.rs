@@ -167,7 +167,7 @@ mod tests {
             item: Item::Database(String::new()),
             description: description.to_owned(),
             copies: copies.iter().copied().map(name).collect(),
-            hosts: Vec::new(),
+            hosts: copies.iter().copied().map(name).collect(),
             has_servers: true,
             slots: None,
         };
