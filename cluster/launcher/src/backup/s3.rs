@@ -18,7 +18,7 @@ const ATTEMPTS_MAX: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-/// The manifest of ten terabytes is smaller.
+/// The manifest of seven terabytes is smaller.
 const RESPONSE_BYTES_MAX: u64 = 1 << 30;
 const IDLE_CONNECTIONS_MAX: usize = 8;
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');

@@ -124,7 +124,7 @@ impl Plan {
         self.lost_hosts.is_empty() && self.forced.is_empty()
     }
 
-    /// Whether a user who has accepted this plan has accepted the current one too.
+    /// Whether the current plan has the same lost hosts as this one, and no greater loss.
     pub fn covers(&self, current: &Plan) -> bool {
         let covers = |own: &Loss, loss: &Loss| own == loss || own.what == loss.what && own.safe_until < loss.safe_until;
         self.lost_hosts == current.lost_hosts

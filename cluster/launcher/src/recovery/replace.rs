@@ -60,7 +60,7 @@ pub(super) fn retire(region: &Region, hosts: &[&Host], report: &mut dyn FnMut(&s
     if hosts.iter().any(|host| host.kind == NodeKind::Control) {
         let rotate = region.hints.command("ca rotate");
         let twice = if ca_rotation::is_prepared(region) { " twice, because it also has the prepared CA's" } else { "" };
-        report(&format!("a control host's disk has the CA's key. If somebody else may have it, run {rotate}{twice}"));
+        report(&format!("a control host's disk has the CA's key. If it may be compromised, run {rotate}{twice}"));
     }
     Ok(())
 }
