@@ -45,6 +45,11 @@ impl Member {
         self.reconcile_cluster(record).await?;
         let info = self.session()?.info("replication").await?;
         let is_linked = field(&info, "master_link_status") == Some("up");
+        if !is_linked && record.shard.is_none() && field(&info, "master_host") != Some(&address.to_string()) {
+            // The primary's host has another address now.
+            self.session()?.replicate(address, record.replica_port(primary)).await?;
+            self.lagging.uses_relay = false;
+        }
         if let Role::Replica { is_synced, .. } = &mut self.role {
             *is_synced |= is_linked;
         }
