@@ -11,7 +11,7 @@ RUN CARGO_INCREMENTAL=0 cargo build --profile "$PROFILE" --locked --package=brea
  && if [ "$PROFILE" = dist ]; then scripts/pgo; fi \
  && mkdir /out \
  && cd "target/$PROFILE" \
- && cp breakwater host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node /out/
+ && cp breakwater host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node blob-node /out/
 
 FROM debian:bookworm-slim AS host
 COPY scripts/docker/bin /out

@@ -162,7 +162,7 @@ build() (
 nodes() { echo --package=breakwater; }
 # What runs on hosts, beside breakwater itself.
 # shellcheck disable=SC2034
-programs=(host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node)
+programs=(host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node blob-node)
 
 # A virtual environment with the official Python clients.
 need_python_clients() {

@@ -69,9 +69,13 @@ impl Blobs {
         Ok(Chunk { id: chunk.id.0, sha256: chunk.sha256, data: self.read_chunk(&entry.key, chunk, deadline).await? })
     }
 
-    /// Durably stores a chunk on this node.
+    /// Durably stores a chunk on this node, or on all of its blob-nodes.
     #[boxed]
     pub async fn import(&self, chunk: Chunk) -> Result<(), String> {
+        if self.settings.uses_blob_nodes {
+            let reference = ChunkRef { id: ChunkId(chunk.id), bytes: chunk.data.len() as u32, sha256: chunk.sha256 };
+            return self.store_on_blob_nodes(reference, chunk.data).await;
+        }
         self.chunks.store(ChunkId(chunk.id), chunk.sha256, chunk.data, None).await.map_err(|error| error.to_string())
     }
 }

@@ -1,12 +1,13 @@
 //! A node's part in keeping blobs, and its access to all of them.
 
-use crate::catalogue::{self, Catalogue};
+use crate::catalogue::{self, Catalogue, Source};
 use crate::chunks::Chunks;
 use crate::in_use::InUse;
 use crate::model::ChunkRef;
 use crate::peers::Peers;
 use crate::placement::{Holder, Layout};
 use crate::put::PUT_ROOM;
+use crate::remote::RemoteCatalogue;
 use crate::reserve::Reserve;
 use crate::service::Service;
 use crate::upkeep::{Backlog, Repair};
@@ -27,7 +28,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// Who may bring chunks and fetch them.
-const CALLERS: &[NodeKind] = &[NodeKind::Control];
+const CALLERS: &[NodeKind] = &[NodeKind::Control, NodeKind::Blob];
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -43,6 +44,8 @@ pub struct Settings {
     pub sweep_every: Duration,
     /// How often what is missing here is looked for, and what is too much.
     pub look_every: Duration,
+    /// Whether blob-nodes hold the chunks, instead of the control nodes. It can't change in a region.
+    pub uses_blob_nodes: bool,
 }
 
 impl Default for Settings {
@@ -54,6 +57,7 @@ impl Default for Settings {
             scrub_every: Duration::from_secs(7 * 86_400),
             sweep_every: Duration::from_secs(6 * 3_600),
             look_every: Duration::from_secs(5),
+            uses_blob_nodes: false,
         }
     }
 }
@@ -61,11 +65,11 @@ impl Default for Settings {
 /// What blobs are made of on this node.
 pub struct Parts {
     pub transport: Arc<Transport>,
-    /// Must have this node's replica ([`MetaClient::set_replica`]).
+    /// On a control node, it must have the node's replica ([`MetaClient::set_replica`]).
     pub meta: MetaClient,
     /// Of [`breakwater_meta::records::NODES`].
     pub nodes: Arc<Mirror>,
-    /// All nodes of the region that hold chunks: its control nodes. Only these may put blobs, since garbage collection
+    /// The control nodes, which hold the chunks unless blob-nodes do. Only these may put blobs, since garbage collection
     /// asks no other node which chunks it is writing.
     pub holders: Vec<NodeName>,
     pub formats: Arc<Formats>,
@@ -95,6 +99,10 @@ pub struct Blobs {
     pub(crate) in_use: Arc<InUse>,
     /// Each running backup has a clone.
     pub(crate) holds: Arc<()>,
+    /// The chunks that this node is handing over.
+    pub(crate) leaving: Arc<InUse>,
+    /// The layout of the last complete sweep.
+    pub(crate) swept: Mutex<Option<Layout>>,
     nodes: Arc<Mirror>,
     pub(crate) holders: Vec<NodeName>,
 }
@@ -120,15 +128,21 @@ impl Blobs {
     #[boxed]
     pub async fn start(parts: Parts, settings: Settings) -> Result<Arc<Blobs>, StorageError> {
         let Parts { transport, meta, nodes, holders, formats, clock, dir, disk, provider } = parts;
-        let no_replica = || StorageError::Invalid("blobs need a replica of the control store".to_owned());
-        let replica = meta.replica().cloned().ok_or_else(no_replica)?;
+        let source = match meta.replica() {
+            Some(replica) => Source::Local(replica.clone()),
+            None if settings.uses_blob_nodes => {
+                Source::Remote(RemoteCatalogue::new(transport.clone(), holders.clone()))
+            }
+            None => return Err(StorageError::Invalid("blobs need a replica of the control store".to_owned())),
+        };
+        let holds_chunks = !settings.uses_blob_nodes || meta.replica().is_none();
         let (now, reserve) = (clock.unix_ms(), Reserve::new(&dir, settings.reserve_bytes));
         let opened = tokio::task::spawn_blocking(move || open(&dir, disk, &*provider, now)).await;
         let files = opened.map_err(|e| StorageError::Stopped { reason: e.to_string() })??;
         let backlog: Arc<Mutex<Backlog>> = Arc::default();
         let chunks = Arc::new(Chunks::new(files, reserve, formats.clone(), backlog.clone()));
         let blobs = Arc::new(Blobs {
-            catalogue: Catalogue::new(replica, backlog.clone()),
+            catalogue: Catalogue::new(source, backlog.clone()),
             meta,
             formats,
             clock,
@@ -141,13 +155,22 @@ impl Blobs {
             is_repair_stalled: AtomicBool::new(false),
             in_use: Arc::default(),
             holds: Arc::default(),
+            leaving: Arc::default(),
+            swept: Mutex::default(),
             nodes,
             holders,
         });
         if blobs.holders.len() < 2 {
             tracing::warn!("the region has one control node: what it keeps in blobs is stored once, in one zone");
         }
-        transport.register(Kind::Blobs, CALLERS, Arc::new(Service(chunks, blobs.in_use.clone())));
+        transport.register(
+            Kind::Blobs,
+            CALLERS,
+            Arc::new(Service(chunks, blobs.in_use.clone(), Arc::downgrade(&blobs))),
+        );
+        if !holds_chunks {
+            return Ok(blobs);
+        }
         tokio::spawn(catalogue::follow(Arc::downgrade(&blobs)));
         tokio::spawn(sweep::run(Arc::downgrade(&blobs)));
         tokio::spawn(repair::run(Arc::downgrade(&blobs)));
@@ -169,6 +192,18 @@ impl Blobs {
         missing.into_iter().chain((!self.chunks.has_space()).then(|| full.to_owned())).collect()
     }
 
+    /// Whether this node has compared its chunks with the catalogue since holders last changed, and lacks no older one.
+    pub fn is_settled(&self) -> bool {
+        let is_swept = self.swept.lock().as_ref() == Some(&self.layout());
+        let backlog = self.backlog.lock();
+        is_swept && backlog.dropped_repairs == 0 && !backlog.repairs.values().any(|repair| repair.is_from_sweep)
+    }
+
+    /// The number of chunks on this node, and their bytes.
+    pub fn size(&self) -> (u64, u64) {
+        self.chunks.size()
+    }
+
     /// Copies that should be here and aren't, or are damaged. While a sweep waits for repairs, there are more.
     pub(crate) fn missing(&self) -> usize {
         let damaged = self.chunks.damaged().len();
@@ -180,7 +215,13 @@ impl Blobs {
     pub(crate) fn request_repair(&self, blob: Bytes, chunk: ChunkRef) {
         // A recent put's last copy may be on its way, which is no reason for a sweep.
         self.catalogue.catch_up();
-        self.backlog.lock().add_repair(Repair { blob, chunk, since: Instant::now(), is_unexpected: true });
+        self.backlog.lock().add_repair(Repair {
+            blob,
+            chunk,
+            since: Instant::now(),
+            is_unexpected: true,
+            is_from_sweep: false,
+        });
     }
 
     pub(crate) fn me(&self) -> &NodeName {
@@ -189,6 +230,9 @@ impl Blobs {
 
     /// The holders that have been in the region. One whose record can't be read counts as not known yet.
     pub(crate) fn layout(&self) -> Layout {
+        if self.settings.uses_blob_nodes {
+            return Layout::of_blob_nodes(NodeRecord::of_kind(&self.nodes, NodeKind::Blob));
+        }
         let zone = |name: &NodeName| {
             let entry = self.nodes.get(&node_key(name))?;
             let record: NodeRecord = from_stored(&entry.value).ok()?;
@@ -198,6 +242,6 @@ impl Blobs {
     }
     /// The holders that aren't among these.
     pub(crate) fn unknown(&self, known: &[NodeName]) -> Vec<NodeName> {
-        self.holders.iter().filter(|name| !known.contains(name)).cloned().collect()
+        self.holders.iter().filter(|name| !self.settings.uses_blob_nodes && !known.contains(name)).cloned().collect()
     }
 }

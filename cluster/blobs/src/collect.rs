@@ -5,7 +5,7 @@
 //! every put that could name it has timed out. In both cases the catalogue is then read once more, after a [`barrier`].
 
 use crate::blobs::Blobs;
-use crate::catalogue::may_name;
+use crate::catalogue::{Source, may_name};
 use crate::model::ChunkId;
 use crate::upkeep::Usage;
 use breakwater_meta::{Op, Txn};
@@ -63,10 +63,14 @@ async fn collect(blobs: &Blobs) -> Result<(), String> {
 /// Waits until this node's replica has every transaction that was proposed before. It is a write, because a read would not
 /// wait for a transaction that is in the log but not committed yet, such as one from a node that has crashed since.
 pub(crate) async fn barrier(blobs: &Blobs) -> Result<(), String> {
+    let replica = match &blobs.catalogue.source {
+        Source::Local(replica) => replica,
+        Source::Remote(remote) => return remote.barrier().await,
+    };
     let deadline = Instant::now() + BARRIER_TIMEOUT;
     let barrier = Txn { success: vec![Op::Delete { key: BARRIER_KEY.to_vec() }], ..Txn::default() };
     let revision = blobs.meta.txn(barrier, deadline).await.map_err(|e| e.to_string())?.revision;
-    match blobs.catalogue.replica.wait_for(revision, deadline).await {
+    match replica.wait_for(revision, deadline).await {
         true => Ok(()),
         false => Err("this node's replica of the control store lags behind".to_owned()),
     }
@@ -75,7 +79,12 @@ pub(crate) async fn barrier(blobs: &Blobs) -> Result<(), String> {
 /// Takes chunks that were due before a barrier, each with whether the catalogue named it after that barrier.
 pub(crate) async fn remove_unnamed(blobs: &Blobs, checked: Vec<(ChunkId, bool)>) -> Result<(), String> {
     // A blob that was deleted during the check may still be read, so its chunks wait again.
-    blobs.catalogue.catch_up();
+    blobs.catalogue.fetch_changes().await?;
+    if let Source::Remote(remote) = &blobs.catalogue.source
+        && remote.is_collection_held().await
+    {
+        return Ok(());
+    }
     let removals = checked.into_iter().map(|(id, is_named)| async move {
         let is_due = !blobs.is_collection_held() && blobs.backlog.lock().take_if_due(id);
         if is_due && !is_named {

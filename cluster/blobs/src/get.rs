@@ -114,6 +114,13 @@ impl Blobs {
         chunk: ChunkRef,
         deadline: Instant,
     ) -> Result<Bytes, BlobError> {
+        if self.settings.uses_blob_nodes {
+            return match self.peers.find(&self.blob_nodes_for(chunk.id), chunk, deadline).await {
+                Fetched::Whole(data) => Ok(data),
+                Fetched::Not(reason) => Err(BlobError::Damaged(format!("chunk {}: {reason}", chunk.id))),
+                Fetched::Unreachable(reason) => Err(BlobError::NotApplied(format!("chunk {}: {reason}", chunk.id))),
+            };
+        }
         let local_deadline = deadline.min(Instant::now() + LOCAL_READ_TIMEOUT);
         let local = tokio::time::timeout_at(local_deadline, self.chunks.read(chunk)).await;
         let local_failure = match local.unwrap_or_else(|_| Read::Busy("the disk is slow".to_owned())) {

@@ -1,6 +1,6 @@
 //! What is large and immutable: blobs in encrypted chunks in two zones or more, with a catalogue in the control store.
 //!
-//! A put cuts the contents into chunks, has them stored durably by holders (control nodes, for now) in two zones at
+//! A put cuts the contents into chunks, has them stored durably by holders (control nodes, or blob-nodes) in two zones at
 //! least, and then catalogues the blob in one transaction of the control store, with whatever else the caller wants done
 //! in it. Every zone, up to three, is to have each chunk: a node looks by itself for what it lacks and copies it from
 //! another, finds what its disk has damaged by reading all of it now and then, and removes what no blob names. It
@@ -16,7 +16,7 @@
 //! - A chunk is never changed, and only ever named under one key; a holder replaces its copy only by one that has the
 //!   catalogue's checksum.
 //! - A holder removes a chunk only when the control store, asked linearizably, names it in no blob, and no put can still
-//!   name it (`collect.rs`).
+//!   name it (`collect.rs`), or when another holder of its zone has stored it (`handover.rs`).
 //! - Chunks never use the disk's reserve ([`Settings::reserve_bytes`]).
 //! - What `get` returns has the checksums that it was put with.
 //!
@@ -32,6 +32,7 @@ mod collect;
 mod delete;
 mod error;
 mod get;
+mod handover;
 mod in_use;
 mod list;
 mod metrics;
@@ -39,6 +40,7 @@ mod model;
 mod peers;
 mod placement;
 mod put;
+mod remote;
 mod repair;
 mod reserve;
 mod scrub;

@@ -34,7 +34,7 @@ pub(crate) enum CopyError {
 }
 
 impl Peers {
-    async fn ask(&self, node: &NodeName, request: &Request, deadline: Instant) -> Result<Reply, String> {
+    pub(crate) async fn ask(&self, node: &NodeName, request: &Request, deadline: Instant) -> Result<Reply, String> {
         let payload = encode(request)?;
         let answer = self.0.call(node, Kind::Blobs, 1, payload, deadline).await.map_err(|e| e.to_string())?;
         decode(&answer)

@@ -1,6 +1,7 @@
 //! Which nodes are to hold a chunk: a function of the chunk and the nodes, so nobody has to write it down.
 
 use crate::model::ChunkId;
+use breakwater_meta::records::NodeRecord;
 use breakwater_types::{NodeName, Zone};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -23,6 +24,8 @@ pub(crate) struct Layout {
     holders: Vec<Holder>,
     /// As many there are.
     count: usize,
+    /// They may still have chunks, but get no new ones.
+    draining: Vec<Holder>,
 }
 
 /// The same on every node and in every build.
@@ -36,7 +39,26 @@ fn rank(chunk: ChunkId, name: &NodeName) -> [u8; 32] {
 impl Layout {
     /// `count` is how many holders the region has, known or not.
     pub(crate) fn new(holders: Vec<Holder>, count: usize) -> Self {
-        Layout { holders, count }
+        Layout { holders, count, draining: Vec::new() }
+    }
+
+    /// More of them may always be about to start, so a chunk always needs two zones.
+    pub(crate) fn of_blob_nodes(nodes: Vec<NodeRecord>) -> Self {
+        let with_state = |is_draining| {
+            let chosen = nodes.iter().filter(|node| node.is_draining == is_draining);
+            chosen.map(|node| Holder { name: node.name.clone(), zone: node.zone.clone() }).collect()
+        };
+        Layout { holders: with_state(false), count: usize::MAX, draining: with_state(true) }
+    }
+
+    /// The holder of the chunk in the zone of `me`, unless that is `me`.
+    pub(crate) fn successor(&self, chunk: ChunkId, me: &NodeName) -> Option<&NodeName> {
+        let zone = &self.holders.iter().chain(&self.draining).find(|holder| holder.name == *me)?.zone;
+        self.of(chunk)
+            .into_iter()
+            .find(|holder| holder.zone == *zone)
+            .map(|holder| &holder.name)
+            .filter(|name| *name != me)
     }
 
     fn zones(&self) -> BTreeSet<Option<&Zone>> {
@@ -73,7 +95,7 @@ impl Layout {
     /// Where to look for a chunk: `me`, those that are to have it, then all others.
     pub(crate) fn search(&self, chunk: ChunkId, me: &NodeName) -> Vec<NodeName> {
         let wanted = self.of(chunk);
-        let mut all: Vec<&NodeName> = self.holders.iter().map(|holder| &holder.name).collect();
+        let mut all: Vec<&NodeName> = self.holders.iter().chain(&self.draining).map(|holder| &holder.name).collect();
         all.sort_by_key(|name| (*name != me, !wanted.iter().any(|holder| holder.name == **name)));
         all.into_iter().cloned().collect()
     }

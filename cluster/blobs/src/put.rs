@@ -141,7 +141,7 @@ impl Blobs {
         };
         let entry_key = Bytes::from(catalogue_key(key));
         // This only saves storing the chunks again. If the replica lags, the transaction finds the entry.
-        if !matches!(self.catalogue.replica.get(&entry_key), Ok(None)) {
+        if !matches!(self.catalogue.replica().map(|replica| replica.get(&entry_key)), Some(Ok(None))) {
             let there = self.meta.get(&entry_key, deadline).await;
             // A question that wasn't answered has changed nothing.
             if let Some(entry) = there.map_err(|e| BlobError::NotApplied(e.to_string()))? {

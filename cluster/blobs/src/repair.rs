@@ -87,7 +87,13 @@ async fn copy(blobs: &Arc<Blobs>, chunk: ChunkRef, blob: Bytes) -> Result<(), St
             blobs.chunks.counts.repaired.fetch_add(1, Ordering::Relaxed);
             Ok(())
         }
-        Fetched::Not(why) => Err(format!("chunk {} is whole nowhere: {why}", chunk.id)),
+        Fetched::Not(why) => {
+            // It stays a problem, but waiting for it would block all upgrades.
+            if let Some(repair) = blobs.backlog.lock().repairs.get_mut(&chunk.id) {
+                repair.is_from_sweep = false;
+            }
+            Err(format!("chunk {} is whole nowhere: {why}", chunk.id))
+        }
         Fetched::Unreachable(why) => Err(format!("chunk {}: {why}", chunk.id)),
     }
 }

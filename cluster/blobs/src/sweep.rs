@@ -7,6 +7,7 @@
 use crate::blobs::Blobs;
 use crate::chunks::shard_of;
 use crate::collect::{barrier, remove_unnamed};
+use crate::handover::HANDOVERS_MAX;
 use crate::model::{Blob, CATALOGUE, ChunkId, ChunkRef};
 use crate::placement::Layout;
 use crate::upkeep::Repair;
@@ -40,6 +41,7 @@ pub(crate) async fn run(blobs: Weak<Blobs>) {
         if began >= sweep_after && (std::mem::take(&mut blobs.backlog.lock().needs_sweep) || !is_recent) {
             match sweep(&blobs, &layout).await {
                 Ok(()) => {
+                    *blobs.swept.lock() = Some(layout.clone());
                     (last, sweep_after) = (Some((began, layout)), rested(began));
                     blobs.chunks.counts.sweeps.fetch_add(1, Ordering::Relaxed);
                 }
@@ -83,20 +85,32 @@ async fn sweep(blobs: &Blobs, layout: &Layout) -> Result<(), String> {
 /// `held` are the files of these shards.
 async fn compare(blobs: &Blobs, layout: &Layout, shards: RangeInclusive<u8>, held: Vec<ChunkId>) -> Result<(), String> {
     let (mut marks, damaged) = (Marks::new(held), blobs.chunks.damaged());
+    let mut misplaced = Vec::new();
     let mut visit = |blob: &Bytes, chunk: ChunkRef| {
         if !shards.contains(&shard_of(chunk.id)) {
             return;
         }
         let is_held = marks.mark(chunk.id);
+        if is_held
+            && blobs.settings.uses_blob_nodes
+            && misplaced.len() < HANDOVERS_MAX
+            && !layout.is_holder(chunk.id, blobs.me())
+        {
+            misplaced.push((blob.clone(), chunk));
+        }
         if damaged.contains(&chunk.id) || (!is_held && layout.is_holder(chunk.id, blobs.me())) {
-            let repair = Repair { blob: blob.clone(), chunk, since: Instant::now(), is_unexpected: false };
+            let repair =
+                Repair { blob: blob.clone(), chunk, since: Instant::now(), is_unexpected: false, is_from_sweep: true };
             blobs.backlog.lock().add_repair(repair);
         }
     };
     let is_readable = scan(blobs, &mut visit).await?;
+    blobs.hand_over(misplaced).await;
     let (mut backlog, now) = (blobs.backlog.lock(), Instant::now());
     for (id, _) in marks.into_iter().filter(|(_, is_named)| is_readable && !is_named) {
         backlog.orphaned(id, now);
+        // A put may be about to name it, and then it has to move.
+        backlog.needs_sweep |= blobs.settings.uses_blob_nodes && !layout.is_holder(id, blobs.me());
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ pub(crate) struct Repair {
     pub(crate) since: Instant,
     /// A read found it missing, although the catalogue's changes didn't. More files may be gone.
     pub(crate) is_unexpected: bool,
+    /// It isn't merely the last copy of a recent put.
+    pub(crate) is_from_sweep: bool,
 }
 
 /// The result of asking all holders which chunks they are writing or reading.
@@ -67,7 +69,8 @@ impl Backlog {
 
     pub(crate) fn add_repair(&mut self, repair: Repair) {
         if self.repairs.len() < REPAIRS_MAX {
-            self.repairs.entry(repair.chunk.id).or_insert(repair);
+            let is_from_sweep = repair.is_from_sweep;
+            self.repairs.entry(repair.chunk.id).or_insert(repair).is_from_sweep |= is_from_sweep;
         } else {
             self.dropped_repairs += 1;
             self.needs_sweep = true;
@@ -100,7 +103,13 @@ impl Backlog {
                 self.repairs.remove(&chunk.id);
                 self.add_candidate(chunk.id, Some(key.clone()), true, now);
             } else if self.candidates.remove(&chunk.id).is_none_or(|candidate| candidate.was_named) {
-                self.add_repair(Repair { blob: key.clone(), chunk, since: now, is_unexpected: false });
+                self.add_repair(Repair {
+                    blob: key.clone(),
+                    chunk,
+                    since: now,
+                    is_unexpected: false,
+                    is_from_sweep: false,
+                });
             }
         }
     }

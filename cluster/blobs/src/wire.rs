@@ -28,6 +28,11 @@ pub(crate) enum Request {
         data: Bytes,
         blob: Bytes,
     },
+    /// Makes sure that a blob-node has its own copy, because the caller is about to remove one.
+    Adopt {
+        chunk: ChunkRef,
+        blob: Bytes,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

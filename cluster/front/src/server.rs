@@ -301,13 +301,21 @@ struct Origin {
 
 /// None where the forwarder's header can't be read, or doesn't come.
 async fn origin(shared: &Shared, stream: &mut Stream, source: SocketAddr) -> Option<Origin> {
-    if !shared.proxies.contains(&source.ip().to_canonical()) {
+    let is_trusted = shared.proxies.contains(&source.ip().to_canonical());
+    if !is_trusted && !breakwater_signed_proxy::is_enabled() {
         return Some(Origin { source, of_proxy: false });
     }
     if first_byte(shared, stream).await? != proxy::FIRST_BYTE {
         return Some(Origin { source, of_proxy: true });
     }
-    match tokio::time::timeout(PROXY_HEADER, proxy::read(stream)).await {
+    let header = async {
+        if is_trusted {
+            proxy::read(stream).await
+        } else {
+            Ok(Some(breakwater_signed_proxy::read(stream).await?.source))
+        }
+    };
+    match tokio::time::timeout(PROXY_HEADER, header).await {
         Ok(Ok(told)) => Some(Origin { source: told.unwrap_or(source), of_proxy: told.is_none() }),
         Ok(Err(e)) => {
             tracing::warn!(%source, error = %e, "a forwarder's connection is cut");

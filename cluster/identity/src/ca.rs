@@ -80,7 +80,8 @@ impl Ca {
         Self::with_signer(Signer::new(&certificate_pem, &Zeroizing::new(key.serialize_pem()))?, None, clock)
     }
 
-    pub(crate) fn load(dir: &Path, clock: SharedClock) -> Result<Self, IdentityError> {
+    /// `dir` is a control host's identity folder.
+    pub fn load(dir: &Path, clock: SharedClock) -> Result<Self, IdentityError> {
         Self::with_signer(Signer::read(dir)?, Some(dir.to_owned()), clock)
     }
 
@@ -151,6 +152,22 @@ impl Ca {
         params.use_authority_key_identifier_extension = true;
         params.not_before = at(&self.clock, -BACKDATED_S)?;
         params.not_after = at(&self.clock, CERTIFICATE_LIFE_S)?;
+        Ok(params.signed_by(&request.public_key, &self.signer().issuer).map_err(failed)?.pem())
+    }
+
+    /// Certifies a joined host or an operator for as long as a CA lives. Nodes refuse the certificate, because `uri` is not
+    /// a node's identity.
+    pub fn sign_member(&self, request_pem: &str, name: &str, uri: &str) -> Result<String, IdentityError> {
+        let request = CertificateSigningRequestParams::from_pem(request_pem).map_err(failed)?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.subject_alt_names = vec![front_name(name)?, SanType::URI(uri.try_into().map_err(failed)?)];
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        params.not_before = at(&self.clock, -BACKDATED_S)?;
+        params.not_after = at(&self.clock, CA_LIFE_DAYS * 86_400)?;
         Ok(params.signed_by(&request.public_key, &self.signer().issuer).map_err(failed)?.pem())
     }
 

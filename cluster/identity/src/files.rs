@@ -9,6 +9,7 @@
 //! | `store.key.sealed` | hosts that store | the key of the host's stores, as a kms-node sealed it |
 //! | `root.key.…`, `root.unseal-key` | kms-nodes' hosts | see [`crate::root_key`] |
 //! | `admission.json` | all, after a replacement or a restore | see [`crate::admission`] |
+//! | `addresses.json` | hosts of a region on several machines | see [`crate::joined`] |
 //! | `kms-root` | all | which root key the region's kms-nodes have |
 //!
 //! In regions of earlier versions other hosts have `dev.key` too: it was the key of their stores.
@@ -272,7 +273,13 @@ pub fn init(root: &Path, region: &Region, hosts: &[HostPlan], clock: SharedClock
                 fs::create_dir_all(&dir).map_err(file_error(&dir))?;
                 write_secret(&dir.join("ca.pem"), ca_pem)?;
             }
-            NodeKind::Dynamo | NodeKind::Dax | NodeKind::Cache | NodeKind::Sql | NodeKind::Kms | NodeKind::Compute => {
+            NodeKind::Dynamo
+            | NodeKind::Dax
+            | NodeKind::Cache
+            | NodeKind::Sql
+            | NodeKind::Kms
+            | NodeKind::Compute
+            | NodeKind::Blob => {
                 known.push(equip(&dir, host, ca_pem, 0)?);
             }
         }

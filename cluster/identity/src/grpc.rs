@@ -185,6 +185,7 @@ pub(crate) async fn connect(
     expected: &NodeName,
 ) -> Result<Channel, IdentityError> {
     let name = server_name(expected)?;
+    let address = trust.dir.as_deref().map_or(address, |dir| crate::joined::current_address(dir, expected, address));
     let connector = tower::service_fn(move |_uri: http::Uri| {
         let (config, name, trust) = (config.clone(), name.clone(), trust.clone());
         async move {

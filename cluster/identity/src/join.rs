@@ -53,7 +53,7 @@ pub fn load_ca(joining: &Joining) -> Result<Ca, IdentityError> {
 }
 
 /// What proves a host after its certificate has ended: made at the first call, and kept in the host's folder.
-pub(crate) fn enrolment_key(dir: &Path) -> Result<Ed25519KeyPair, IdentityError> {
+pub fn enrolment_key(dir: &Path) -> Result<Ed25519KeyPair, IdentityError> {
     let path = dir.join(ENROLMENT);
     let unusable = |_| IdentityError::Certificate("the enrolment key can't be used".to_owned());
     if !path.exists() {

@@ -16,7 +16,7 @@ use std::fs;
 use std::path::Path;
 
 /// What all control hosts have in common. [`HOSTS`] marks a complete folder, so it is written last.
-const CONTROL_FILES: [&str; 9] = [
+pub(crate) const CONTROL_FILES: [&str; 9] = [
     CA_BUNDLE,
     SEALING_KEY,
     SEALED_CA_KEY,
@@ -28,25 +28,25 @@ const CONTROL_FILES: [&str; 9] = [
     HOSTS,
 ];
 /// Counts a node's disks. Only the first disk of a control node has the Raft id with which it founds groups.
-const INCARNATION: &str = "incarnation";
+pub(crate) const INCARNATION: &str = "incarnation";
 
 /// Contents by name.
-type Files = BTreeMap<String, Vec<u8>>;
+pub type Files = BTreeMap<String, Vec<u8>>;
 
-fn read_files(dir: &Path, names: &[&str]) -> Result<Files, IdentityError> {
+pub(crate) fn read_files(dir: &Path, names: &[&str]) -> Result<Files, IdentityError> {
     let existing = names.iter().filter(|name| dir.join(name).exists());
     existing.map(|name| Ok(((*name).to_owned(), read_secret(&dir.join(name))?.to_vec()))).collect()
 }
 
-fn write_files(dir: &Path, names: &[&str], files: &Files) -> Result<(), IdentityError> {
+pub(crate) fn write_files(dir: &Path, names: &[&str], files: &Files) -> Result<(), IdentityError> {
     names.iter().try_for_each(|name| files.get(*name).map_or(Ok(()), |bytes| write_secret(&dir.join(name), bytes)))
 }
 
 /// The CA and the root key, sealed as on the hosts. Backups store this, so new fields need defaults.
 #[derive(Serialize, Deserialize)]
 pub struct RegionKeys {
-    control: Files,
-    kms: BTreeMap<NodeName, Files>,
+    pub control: Files,
+    pub kms: BTreeMap<NodeName, Files>,
 }
 
 impl RegionKeys {

@@ -79,7 +79,7 @@ impl Rules {
 
 #[derive(Debug)]
 pub(crate) struct Trust {
-    dir: Option<PathBuf>,
+    pub dir: Option<PathBuf>,
     rules: ArcSwap<Rules>,
 }
 

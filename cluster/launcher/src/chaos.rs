@@ -3,7 +3,7 @@
 use crate::faults::{CHAOS, hosts::record};
 use crate::hosts::METRICS_PORT;
 use crate::tables::{self, Target};
-use crate::{Host, Region, Status, pages};
+use crate::{Host, Region, Status};
 use anyhow::{Context, Result, bail};
 use breakwater_types::{AccountId, NodeKind};
 use rand::rngs::StdRng;
@@ -119,7 +119,7 @@ fn engine_host(
 ) -> Option<String> {
     let controls = region.hosts.iter().filter(|host| host.kind == NodeKind::Control);
     let databases = controls.filter_map(|host| {
-        let (_, page) = pages::get(region.driver.page(host, METRICS_PORT)?, "/status", PAGE_MAX).ok()?;
+        let (_, page) = region.get_page(host, METRICS_PORT, "/status", PAGE_MAX).ok()?;
         serde_json::from_str::<Value>(&page).ok()?["databases"].as_array().cloned()
     });
     let is_owned = |database: &Value| account.is_none_or(|account| database["account"] == account.as_str());
@@ -219,6 +219,9 @@ pub fn split_down<'a>(region: &Region, action: Action, hosts: &[&'a Host]) -> (V
 }
 
 pub fn act(region: &Region, action: Action, hosts: &[&Host]) -> Result<()> {
+    if region.remote.is_some() && matches!(action, Action::Wipe | Action::Replace) {
+        bail!("{} isn't available on several machines: erase the host's folder, or delete its volume", action.word());
+    }
     let edge = region.hosts.iter().find(|h| h.kind == NodeKind::Edge);
     region.each(hosts, |host| match action {
         Action::Kill => region.driver.kill(host),

@@ -23,6 +23,7 @@ mod node;
 mod output;
 mod peer;
 mod recover;
+mod region;
 mod rehearsal;
 mod rehearse;
 mod replace_addresses;
@@ -82,6 +83,9 @@ enum Command {
     /// Brings the region back after it has lost two zones, or any other majority of replicas.
     #[command(subcommand)]
     Recover(recover::Recover),
+    /// Creates and founds a region on several machines, and manages its tokens, operators and faults.
+    #[command(subcommand)]
+    Region(region::RegionCommand),
     /// Rotates the region's certificate authority.
     #[command(subcommand)]
     Ca(ca::Ca),
@@ -107,7 +111,7 @@ enum Command {
     Chaos(Box<chaos::Chaos>),
     /// Puts load on an application, fails what its account runs as AWS would, and reports where it breaks.
     Rehearse(Box<rehearse::Rehearse>),
-    /// Replaces a host of any kind. Adds, drains, removes and lists DynamoDB's data nodes.
+    /// Replaces, adds, drains, removes and lists hosts. On one machine, only DynamoDB's data nodes come and go.
     #[command(subcommand)]
     Node(node::Node),
     /// Creates, lists, resets and deletes the region's AWS accounts, and resets their root users.
@@ -182,7 +186,28 @@ pub fn main() -> ExitCode {
     }
 }
 
+impl Command {
+    /// What to do instead in a region on several machines, if the command needs the hosts on this one.
+    fn remote_alternative(&self) -> Option<&'static str> {
+        Some(match self {
+            Command::Up(_) | Command::Down(_) => "systemd or Kubernetes starts and stops its hosts",
+            Command::Init(_) => "use `region init`",
+            Command::Restore(_) | Command::Recover(_) => {
+                "`region create --from` restores a backup under another --name"
+            }
+            Command::Logs(_) => "use journalctl or kubectl logs",
+            Command::Ca(_) | Command::Rehearse(_) | Command::WithNames(_) => "this command works only on one machine",
+            _ => return None,
+        })
+    }
+}
+
 fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
+    if let Some(alternative) = command.remote_alternative()
+        && args.folder().is_ok_and(|root| crate::remote::exists(&root))
+    {
+        anyhow::bail!("the region {:?} is on several machines: {alternative}", args.name);
+    }
     match command {
         Command::Up(command) => command.run(&args)?,
         Command::Upgrade(command) => command.run(&args)?,
@@ -190,6 +215,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Backup(command) => command.run(&args)?,
         Command::Restore(command) => command.run(&args)?,
         Command::Recover(command) => command.run(&args)?,
+        Command::Region(command) => command.run(&args)?,
         Command::Ca(command) => command.run(&args)?,
         Command::Status(command) => return command.run(&args),
         Command::Doctor(command) => return command.run(&args),

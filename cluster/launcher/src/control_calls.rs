@@ -1,7 +1,7 @@
 //! Calls an admin action on a control node that is able to serve it.
 
 use crate::hosts::METRICS_PORT;
-use crate::pages::{self, AdminError};
+use crate::pages::AdminError;
 use crate::{Host, Region};
 use anyhow::{Result, bail};
 use breakwater_types::NodeKind;
@@ -19,8 +19,7 @@ impl Region {
         let body = request.to_string();
         let controls = self.hosts.iter().filter(|host| host.kind == NodeKind::Control);
         for host in controls.filter(|host| self.is_healthy(host)) {
-            let socket = host.dir(&self.root).join("run").join(format!("{}.sock", host.kind.binary()));
-            match pages::admin_within(&socket, path, &body, CALL_TIMEOUT) {
+            match self.post_action(host, path, &body, CALL_TIMEOUT) {
                 Ok(response) => return Ok(serde_json::from_str(&response)?),
                 Err(AdminError::Refused(reason)) => bail!(reason),
                 Err(AdminError::NoAnswer(_)) => {}
@@ -31,7 +30,7 @@ impl Region {
 
     fn is_healthy(&self, host: &Host) -> bool {
         let status = || {
-            let (_, page) = pages::get(self.driver.page(host, METRICS_PORT)?, "/status", PROBE_TIMEOUT).ok()?;
+            let (_, page) = self.get_page(host, METRICS_PORT, "/status", PROBE_TIMEOUT).ok()?;
             serde_json::from_str::<Value>(&page).ok()
         };
         self.driver.condition(host).is_none()

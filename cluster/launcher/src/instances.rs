@@ -1,7 +1,7 @@
 //! Acts on EC2 instances through the admin sockets of compute-nodes.
 
 use crate::chaos::Action;
-use crate::pages::{self, AdminError};
+use crate::pages::AdminError;
 use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
 use breakwater_types::NodeKind;
@@ -16,8 +16,7 @@ fn compute_hosts(region: &Region) -> Vec<&Host> {
 }
 
 fn post(region: &Region, host: &Host, action: &str, body: &str) -> Result<String, AdminError> {
-    let socket = host.dir(&region.root).join("run").join(format!("{}.sock", host.kind.binary()));
-    pages::admin_within(&socket, &format!("/instances/{action}"), body, ACTION_TIMEOUT)
+    region.post_action(host, &format!("/instances/{action}"), body, ACTION_TIMEOUT)
 }
 
 fn is_paused(region: &Region, host: &Host) -> bool {

@@ -1,4 +1,5 @@
-//! Starts, stops, watches and breaks a region: as local processes or as containers. The program `breakwater`, whose command
+//! Starts, stops, watches and breaks a region: as local processes, as containers, or on several machines.
+//! The program `breakwater`, whose command
 //! line is [`cli`], and the tests of whole regions are its users.
 //!
 //! This crate must not: be linked into a node, or reach one but by its pages, its admin socket and, as any client, the AWS
@@ -22,6 +23,7 @@ mod environment;
 mod fault_records;
 mod faults;
 mod hints;
+mod host_calls;
 mod host_commands;
 mod hosts;
 mod init_hooks;
@@ -40,6 +42,7 @@ mod public_keys;
 mod recovery;
 mod region;
 mod rehearse;
+mod remote;
 mod root_reset;
 mod sandbox;
 mod shell;

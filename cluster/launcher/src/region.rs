@@ -5,11 +5,13 @@ use crate::browser_ports::is_restricted;
 use crate::chaos::Action;
 use crate::data_nodes::{DataNodeChanges, write_prometheus_targets};
 use crate::hints::Hints;
+use crate::host_calls::ACTION_TIMEOUT;
 use crate::hosts::{DYNAMODB_PORT, FRONT_PORT, Host, METRICS_PORT, NETWORKS, Place, Settings, hosts};
 use crate::pages::AdminError;
 use crate::processes::Processes;
 use crate::profile::Endpoints;
-use crate::{Containers, instances, pages, profile};
+use crate::remote::{self, Remote};
+use crate::{Containers, instances, profile};
 use anyhow::{Context, Result, bail};
 use breakwater_identity::{HostPlan, add_hosts, identity_dir, init};
 use breakwater_types::{AccountId, NodeKind, SystemClock};
@@ -20,6 +22,7 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// How hosts are run: as processes or as containers.
 pub trait Driver: Send + Sync {
@@ -115,6 +118,8 @@ pub struct Region {
     pub driver: Box<dyn Driver>,
     pub hints: Hints,
     pub(crate) place: Place,
+    /// Set for a region on several machines, of which this one has only the operator's files.
+    pub(crate) remote: Option<Arc<Remote>>,
     pub(crate) binaries: PathBuf,
     /// The temporary settings that the region was opened with.
     extra: String,
@@ -265,9 +270,12 @@ impl Region {
         };
         let settings = Settings { data_nodes: DataNodeChanges::load(&root)?, ..settings };
         let place = if docker { Place::Containers } else { Place::Processes };
-        let hosts = hosts(&settings, place)?;
+        let remote = remote::exists(&root).then(|| Remote::open(&root)).transpose()?;
+        let hosts = remote.as_ref().map_or_else(|| hosts(&settings, place), |remote| remote.hosts())?;
         let hints = Hints::new(&root, &settings.name, docker);
-        let driver: Box<dyn Driver> = if docker {
+        let driver: Box<dyn Driver> = if let Some(remote) = &remote {
+            Box::new(remote::Agents::new(remote.clone()))
+        } else if docker {
             Box::new(Containers::new(&settings))
         } else {
             Box::new(Processes {
@@ -279,7 +287,7 @@ impl Region {
                 extra: lines(extra),
             })
         };
-        Ok(Region { root, settings, hosts, driver, hints, place, binaries, extra: extra.to_owned() })
+        Ok(Region { root, settings, hosts, driver, hints, place, remote, binaries, extra: extra.to_owned() })
     }
 
     /// Returns the region with the hosts that it has now.
@@ -373,15 +381,17 @@ impl Region {
     }
 
     pub fn admin(&self) -> Result<AdminCredentials> {
-        let path = control_file(&self.root, &self.hosts, "admin-credentials.json")?;
+        let path = match self.remote {
+            Some(_) => self.root.join("operator").join(remote::ADMIN_CREDENTIALS),
+            None => control_file(&self.root, &self.hosts, remote::ADMIN_CREDENTIALS)?,
+        };
         let text = fs::read(&path).with_context(|| path.display().to_string())?;
         Ok(serde_json::from_slice(&text)?)
     }
 
     /// Asks a host's node, by its admin socket.
     pub(crate) fn ask(&self, host: &Host, path: &str, body: &str) -> Result<serde_json::Value> {
-        let socket = host.dir(&self.root).join("run").join(format!("{}.sock", host.kind.binary()));
-        match pages::admin(&socket, path, body) {
+        match self.post_action(host, path, body, ACTION_TIMEOUT) {
             Ok(answer) => Ok(serde_json::from_str(&answer)?),
             Err(AdminError::Refused(why)) => bail!("{}: {why}", host.name),
             Err(AdminError::NoAnswer(_)) => {
@@ -393,8 +403,7 @@ impl Region {
     /// Asks whichever control node answers first, by its admin socket.
     pub(crate) fn ask_control(&self, path: &str, body: &str) -> Result<serde_json::Value> {
         for host in self.hosts.iter().filter(|h| h.kind == NodeKind::Control) {
-            let socket = host.dir(&self.root).join("run").join(format!("{}.sock", host.kind.binary()));
-            match pages::admin(&socket, path, body) {
+            match self.post_action(host, path, body, ACTION_TIMEOUT) {
                 Ok(answer) => return Ok(serde_json::from_str(&answer)?),
                 // What one says of the account all say.
                 Err(AdminError::Refused(why)) => bail!(why),

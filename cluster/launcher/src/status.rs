@@ -7,7 +7,7 @@ mod problems;
 pub use partitions::{format_bytes, format_partitions};
 
 use crate::hosts::{AGENT_PORT, METRICS_PORT};
-use crate::{Condition, Region, pages};
+use crate::{Condition, Region};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -284,7 +284,7 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
     };
     let texts = |list: &Value| Vec::<String>::deserialize(list).unwrap_or_default();
     let page = |port, path: &str| {
-        let (_, body) = pages::get(region.driver.page(host, port)?, path, TIMEOUT).ok()?;
+        let (_, body) = region.get_page(host, port, path, TIMEOUT).ok()?;
         serde_json::from_str::<Value>(&body).ok()
     };
     match page(METRICS_PORT, "/status") {

@@ -1,7 +1,7 @@
 //! Collects the replicas that control nodes and data nodes have. It needs no quorum.
 
 use crate::hosts::METRICS_PORT;
-use crate::{Host, Region, load, pages};
+use crate::{Host, Region, load};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_backup_contract::{BACKUP_SOCKET, Client, Inventory, NodeReplicas, Replica, Request};
 use breakwater_types::{GroupId, NodeKind, NodeName};
@@ -23,16 +23,20 @@ impl Region {
     /// None unless the host's node responds.
     pub(crate) fn node_status(&self, host: &Host) -> Option<Value> {
         let is_running = !self.driver.is_down(host) && self.driver.condition(host).is_none();
-        let address = self.driver.page(host, METRICS_PORT).filter(|_| is_running)?;
-        serde_json::from_str(&pages::get(address, "/status", PAGE_TIMEOUT).ok()?.1).ok()
+        serde_json::from_str(&is_running.then(|| self.get_page(host, METRICS_PORT, "/status", PAGE_TIMEOUT))?.ok()?.1)
+            .ok()
     }
 
     pub(crate) fn backup_client(&self, host: &Host) -> Result<Client> {
         let status = self.node_status(host).with_context(|| format!("{} doesn't respond", host.name))?;
-        let client = Client::connect(&host.dir(&self.root).join("run").join(BACKUP_SOCKET));
+        let client = match &self.remote {
+            Some(remote) => remote.open_backup(&host.name).map(Client::new),
+            None => Client::connect(&host.dir(&self.root).join("run").join(BACKUP_SOCKET)).map_err(Into::into),
+        };
         match (client, status["reason"].as_str().or(status["unavailable"].as_str())) {
             (Ok(client), _) => Ok(client),
             (Err(_), Some(reason)) => bail!("{} isn't ready: {reason}", host.name),
+            (Err(error), None) if self.remote.is_some() => Err(error),
             (Err(_), None) => {
                 bail!("{} runs an earlier build: {} restarts it", host.name, self.hints.command("upgrade"))
             }

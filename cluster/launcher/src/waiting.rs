@@ -2,7 +2,7 @@
 
 use crate::hosts::METRICS_PORT;
 use crate::load::{self, Load};
-use crate::{Host, Region, Status, pages};
+use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -136,10 +136,10 @@ impl Region {
     }
 
     pub fn why_not_ready(&self, host: &Host) -> Option<String> {
-        let Some(address) = self.driver.page(host, METRICS_PORT) else { return Some("not running".to_owned()) };
-        match pages::get(address, "/ready", Duration::from_millis(500)) {
+        match self.get_page(host, METRICS_PORT, "/ready", Duration::from_millis(500)) {
             Ok((200, _)) => None,
             Ok((_, reason)) => Some(reason.trim().to_owned()),
+            Err(_) if self.driver.page(host, METRICS_PORT).is_none() => Some("not running".to_owned()),
             Err(_) => Some("no answer".to_owned()),
         }
     }

@@ -66,6 +66,9 @@ const DAX: &[Rule] = &[("engines/dax/", Permission::Write), REHEARSAL];
 /// EC2's records, which only control nodes change.
 const COMPUTE: &[Rule] = &[("ec2/", Permission::Read), REHEARSAL];
 
+/// Blob-nodes read the catalogue through the control nodes' own service for blobs.
+const BLOB: &[Rule] = &[("cluster/node/", Permission::Read)];
+
 /// Audit events that were committed together with what they record.
 pub const OUTBOX: &str = "audit/outbox/";
 
@@ -77,6 +80,7 @@ fn rules(kind: NodeKind) -> &'static [Rule] {
         NodeKind::Cache => CACHE,
         NodeKind::Dax => DAX,
         NodeKind::Compute => COMPUTE,
+        NodeKind::Blob => BLOB,
         NodeKind::Edge | NodeKind::Control | NodeKind::Agent | NodeKind::Operator => &[],
     }
 }

@@ -20,6 +20,31 @@ pub struct NodeRecord {
     /// For calls between nodes.
     pub rpc: SocketAddr,
     pub raft_id: RaftNodeId,
+    /// It gets no new work. Data nodes have states of their own instead. Set from format 9 on.
+    pub is_draining: bool,
+}
+
+impl NodeRecord {
+    /// `nodes` is a mirror of [`NODES`].
+    pub fn of_kind(nodes: &crate::Mirror, kind: NodeKind) -> Vec<NodeRecord> {
+        let entries = nodes.scan_prefix(NODES);
+        let records = entries.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
+        records.filter(|node| node.kind == kind).collect()
+    }
+
+    /// The compute-node of each zone that runs the zone's load balancers, and its functions in VPCs. Each of those has
+    /// one address in a zone, so it can be on only one host.
+    pub fn zonal_hosts(nodes: &crate::Mirror) -> Vec<NodeRecord> {
+        NodeRecord::zonal_hosts_among(NodeRecord::of_kind(nodes, NodeKind::Compute))
+    }
+
+    pub fn zonal_hosts_among(mut hosts: Vec<NodeRecord>) -> Vec<NodeRecord> {
+        hosts.retain(|host| host.kind == NodeKind::Compute);
+        // By length first, so that a tenth host doesn't take over from the second.
+        hosts.sort_by_key(|host| (host.zone.clone(), host.is_draining, host.name.as_str().len(), host.name.clone()));
+        hosts.dedup_by(|next, first| next.zone == first.zone);
+        hosts
+    }
 }
 
 /// Who led a group when this was written: a hint for routers, never a proof.
@@ -199,10 +224,12 @@ mod tests {
             zone: Some("az-a".parse().unwrap()),
             rpc: "127.200.1.4:9300".parse().unwrap(),
             raft_id: 1 << 40,
+            is_draining: false,
         };
         let stored = hex("010e64796e616d6f2d6e6f64652d613102010461 7a2d61007fc80104d448808080808020");
         assert_eq!(from_stored::<NodeRecord>(&stored).unwrap(), node);
-        assert_eq!(to_stored(&node).unwrap(), stored);
+        // They ignore the field that was added since.
+        assert_eq!(to_stored(&node).unwrap(), [stored, vec![0]].concat());
     }
 
     fn hex(text: &str) -> Vec<u8> {

@@ -64,6 +64,7 @@ impl MetaService {
             NodeKind::Cache,
             NodeKind::Dax,
             NodeKind::Compute,
+            NodeKind::Blob,
         ];
         transport.register(Kind::Meta, &callers, service.clone());
         tokio::spawn(end_leases(Arc::downgrade(&service)));

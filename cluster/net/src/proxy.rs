@@ -108,12 +108,17 @@ pub fn parse(header: &[u8]) -> Result<Option<SocketAddr>, Malformed> {
 
 /// Takes a header off a connection, and nothing of what follows it. The caller bounds the time.
 pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<SocketAddr>> {
+    Ok(parse(&read_bytes(stream).await?)?)
+}
+
+/// Like [`read`], but returns the header unparsed.
+pub async fn read_bytes(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut head = [0; HEAD_BYTES];
     stream.read_exact(&mut head).await?;
     let mut whole = head.to_vec();
     whole.resize(HEAD_BYTES + body_length(&head)?, 0);
     stream.read_exact(&mut whole[HEAD_BYTES..]).await?;
-    Ok(parse(&whole)?)
+    Ok(whole)
 }
 
 #[cfg(test)]

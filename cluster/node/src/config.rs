@@ -33,6 +33,8 @@ pub struct Common {
     pub threads: usize,
     /// Forwarders that are believed whose connections they bring.
     pub trusted_proxies: Vec<IpAddr>,
+    /// The keys with which edges sign their PROXY headers. Only a host that has joined by token has the setting.
+    pub edge_keys: Option<Vec<String>>,
 }
 
 /// At `info`, the core of openraft logs every heartbeat that it is asked to send.
@@ -40,6 +42,10 @@ const DEFAULT_LOG: &str = "info,openraft::core::raft_core=warn";
 
 /// A node of a bigger machine uses more of it; but a region of many nodes on one laptop isn't to fight for it.
 const THREADS_MAX: usize = 8;
+
+pub(crate) fn read_edge_keys(source: &mut Source) -> Option<Vec<String>> {
+    source.optional("edge_keys", "public keys of the edges of a region on several machines; read again every second")
+}
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(2, |n| n.get())
@@ -69,6 +75,7 @@ impl Common {
         source.check(parsed.len() == proxies.len(), "trusted_proxies: one isn't an address");
         Common {
             trusted_proxies: parsed,
+            edge_keys: read_edge_keys(source),
             threads,
             name: source.required("name", "this host's name, as dynamo-node-b1"),
             zone: source.optional("zone", "availability zone, as az-b"),

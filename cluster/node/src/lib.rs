@@ -13,6 +13,7 @@ mod monitor;
 mod open_files;
 mod pages;
 mod process;
+mod reload;
 mod scaling;
 mod shutdown;
 mod source;
@@ -22,6 +23,7 @@ pub use callers::Callers;
 pub use config::Common;
 pub use open_files::raise_open_files_limit;
 pub use pages::{Pages, Readiness};
+pub use reload::follow_setting;
 pub use scaling::read_table_scaling;
 pub use shutdown::Shutdown;
 pub use source::{ConfigError, Named, Setting, Source};
@@ -80,6 +82,11 @@ where
     };
     let ended = runtimes.workers.block_on(async {
         let shutdown = Shutdown::on_signals()?;
+        if let Some(keys) = common.edge_keys.clone() {
+            breakwater_signed_proxy::trust(follow_setting(keys, |source| {
+                config::read_edge_keys(source).unwrap_or_default()
+            }));
+        }
         node(shutdown).await
     });
     let code = match ended {

@@ -38,6 +38,8 @@ pub struct Pages {
     actions: Arc<RwLock<HashMap<String, Action>>>,
     facts: Arc<Value>,
     not_ready: Readiness,
+    /// Further pages like `/ready`, by path.
+    probes: Arc<RwLock<HashMap<&'static str, Result<(), String>>>>,
     /// Bounds the threads that render pages, which may all wait for a lock that stuck work holds.
     renderers: Arc<Semaphore>,
 }
@@ -58,6 +60,7 @@ impl Pages {
             status: Arc::default(),
             status_parts: Arc::default(),
             actions: Arc::default(),
+            probes: Arc::default(),
             facts: Arc::new(facts),
             not_ready: Arc::new(Mutex::new(Some("starting".to_owned()))),
             renderers: Arc::new(Semaphore::new(RENDERERS_MAX)),
@@ -86,6 +89,11 @@ impl Pages {
 
     pub fn not_ready(&self, why: impl Into<String>) {
         *self.not_ready.lock() = Some(why.into());
+    }
+
+    /// From now on `path` responds with 200, or with 503 and the reason.
+    pub fn set_probe(&self, path: &'static str, result: Result<(), String>) {
+        self.probes.write().insert(path, result);
     }
 
     pub fn is_ready(&self) -> bool {
@@ -168,7 +176,13 @@ impl Pages {
                 let status = part.map_or_else(|| self.status(), |part| part());
                 answer(StatusCode::OK, "application/json", status.to_string().into())
             }
-            _ => answer(StatusCode::NOT_FOUND, "text/plain", "not found\n".into()),
+            _ => match self.probes.read().get(path) {
+                Some(Ok(())) => answer(StatusCode::OK, "text/plain", "ok\n".into()),
+                Some(Err(reason)) => {
+                    answer(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{reason}\n").into())
+                }
+                None => answer(StatusCode::NOT_FOUND, "text/plain", "not found\n".into()),
+            },
         }
     }
 

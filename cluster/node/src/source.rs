@@ -86,6 +86,10 @@ impl Source {
         Self::read(std::env::args_os().skip(1).map(text), std::env::vars_os().map(|(k, v)| (text(k), text(v))))
     }
 
+    pub(crate) fn has_problems(&self) -> bool {
+        !self.problems.is_empty()
+    }
+
     fn problem(&mut self, key: &str, why: impl fmt::Display) {
         self.problems.push(format!("{key}: {why}"));
     }
@@ -183,6 +187,7 @@ text_setting! {
     std::path::PathBuf => std::path::PathBuf::new(),
     std::net::IpAddr => std::net::IpAddr::from([127, 0, 0, 1]),
     std::net::SocketAddr => std::net::SocketAddr::from(([127, 0, 0, 1], 0)),
+    std::net::SocketAddrV4 => named("127.0.0.1:0"),
     breakwater_types::NodeName => named("none"),
     breakwater_types::Zone => named("none"),
     breakwater_types::Region => named("none"),

@@ -8,7 +8,7 @@ use breakwater_balancer_contract::traffic::{Counters, NodeTraffic};
 use breakwater_compute_contract::View;
 use breakwater_compute_contract::instances::Instance;
 use breakwater_meta::records::NodeRecord;
-use breakwater_types::{NodeKind, NodeName, Region};
+use breakwater_types::{NodeName, Region};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -16,9 +16,8 @@ use std::time::Duration;
 pub(crate) fn resource(view: &View, region: &Region, nodes: &[NodeRecord], balancer: &LoadBalancer) -> Resource {
     let LoadBalancer { id, account, name, .. } = balancer;
     let interfaces = read_interfaces(view, balancer);
-    let has_node = |node: &&NodeRecord| {
-        node.kind == NodeKind::Compute && interfaces.iter().any(|interface| node.zone.as_ref() == Some(&interface.zone))
-    };
+    let nodes = NodeRecord::zonal_hosts_among(nodes.to_vec());
+    let has_node = |node: &&NodeRecord| interfaces.iter().any(|interface| node.zone.as_ref() == Some(&interface.zone));
     let member = |node: &NodeRecord| Member { host: node.name.clone(), role: Role::Node, number: 0 };
     let rules = balancer.listeners.iter().flat_map(|listener| &listener.rules);
     let forwarded =

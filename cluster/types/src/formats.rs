@@ -15,7 +15,7 @@ pub const OLDEST: u32 = 1;
 /// 6: control nodes keep metrics. 7: audit events travel and are kept in parcels; caches have
 /// shards. 8: the control store counts crashes of background tasks, records of stacks and databases have more fields, and
 /// partitions split and move. 9: encrypted files have a second header, some records have more fields, and control nodes
-/// store queues and logs.
+/// store queues and logs. A region may have joined hosts and blob-nodes.
 pub const NEWEST: u32 = INTEGRITY;
 
 /// What this process reads at most.

@@ -67,10 +67,12 @@ pub enum NodeKind {
     /// The person's own tools: `scripts/chaos`, `scripts/status`.
     Operator,
     Compute,
+    /// Stores the chunks of blobs in a region on several machines. From format 9 on.
+    Blob,
 }
 
 impl NodeKind {
-    pub const ALL: [NodeKind; 10] = [
+    pub const ALL: [NodeKind; 11] = [
         NodeKind::Edge,
         NodeKind::Control,
         NodeKind::Dynamo,
@@ -81,6 +83,7 @@ impl NodeKind {
         NodeKind::Agent,
         NodeKind::Operator,
         NodeKind::Compute,
+        NodeKind::Blob,
     ];
 
     /// The word in certificates and configuration.
@@ -96,6 +99,7 @@ impl NodeKind {
             NodeKind::Agent => "agent",
             NodeKind::Operator => "operator",
             NodeKind::Compute => "compute",
+            NodeKind::Blob => "blob",
         }
     }
 
@@ -112,6 +116,7 @@ impl NodeKind {
             NodeKind::Agent => "host-agent",
             NodeKind::Operator => "breakwater",
             NodeKind::Compute => "compute-node",
+            NodeKind::Blob => "blob-node",
         }
     }
 }
@@ -128,7 +133,7 @@ impl FromStr for NodeKind {
         Self::ALL.into_iter().find(|k| k.word() == s).ok_or(InvalidName {
             what: "node kind",
             value: s.to_owned(),
-            rule: "one of edge, control, dynamo, dax, cache, sql, kms, agent, operator",
+            rule: "one of edge, control, dynamo, dax, cache, sql, kms, agent, operator, compute, blob",
         })
     }
 }

@@ -4,6 +4,7 @@
 mod commands;
 mod connection;
 mod host;
+mod joined;
 mod log_rotation;
 mod metadata;
 mod packages;
@@ -32,7 +33,9 @@ use tokio::time::Instant;
 const PORT_WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-fn read(source: &mut Source) -> (Common, ServiceSettings, Metadata, NodeKind, HostCommands) {
+type Settings = (Common, ServiceSettings, Metadata, NodeKind, HostCommands);
+
+fn read(source: &mut Source) -> Settings {
     let common = Common::read_with_one_thread(source);
     let (service, metadata) = (ServiceSettings::read(source), Metadata::read(source));
     (common, service, metadata, connection::read_kind(source), HostCommands::read(source))
@@ -59,7 +62,12 @@ pub fn main() -> ExitCode {
         Some(commands::instance::SUBCOMMAND) => commands::instance::run(),
         Some(commands::runner::SUBCOMMAND) => commands::runner::run(&Vec::from_iter(arguments.map(PathBuf::from))),
         Some(session::SUBCOMMAND) => session::run(),
-        _ => return run_on_host(),
+        Some(joined::node_label::SUBCOMMAND) => joined::node_label::run(&Vec::from_iter(arguments)),
+        Some(joined::SUBCOMMAND) => match joined::enter(arguments) {
+            Ok(Some((agent, settings))) => return run_on_host(settings, Some(agent)),
+            other => other.map(drop),
+        },
+        _ => return settings("host-agent", read).map_or_else(|code| code, |settings| run_on_host(settings, None)),
     };
     result.map_or_else(
         |error| {
@@ -70,11 +78,7 @@ pub fn main() -> ExitCode {
     )
 }
 
-fn run_on_host() -> ExitCode {
-    let (common, service, metadata, kind, commands) = match settings("host-agent", read) {
-        Ok(settings) => settings,
-        Err(code) => return code,
-    };
+fn run_on_host((common, service, metadata, kind, commands): Settings, joined: Option<joined::Host>) -> ExitCode {
     run("host-agent", &common.clone(), |shutdown| async move {
         let pages = Pages::new(json!({"name": common.name, "kind": "agent", "zone": common.zone}));
         pages.register(|registry| registry.register_collector(Box::new(host::Host::new(&common.data_dir))));
@@ -100,9 +104,16 @@ fn run_on_host() -> ExitCode {
             });
         }
         commands.register(&pages);
-        serve(&pages, common.at(common.metrics_port)).await?;
+        let address = if joined.is_some() { joined::listen_address(common.address) } else { common.address };
+        serve(&pages, (address, common.metrics_port).into()).await?;
         pages.serve_admin(&common.run_dir.join("host-agent.sock"))?;
-        pages.ready();
+        let joined = match joined {
+            Some(host) => Some(joined::start(host, service.clone(), pages, shutdown.clone()).await?),
+            None => {
+                pages.ready();
+                None
+            }
+        };
         // So that the other side can tell hosts apart.
         breakwater_net::set_source(common.address);
         let connection = connection::connect(&common, kind);
@@ -110,6 +121,9 @@ fn run_on_host() -> ExitCode {
         if !common.control.is_empty() {
             tokio::spawn(connection.then(move |transport| commands.run(common, transport)));
         }
-        service.run(shutdown).await
+        match joined {
+            Some(agent) => agent.supervise(shutdown).await,
+            None => service.run(shutdown, async {}).await,
+        }
     })
 }

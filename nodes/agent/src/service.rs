@@ -9,6 +9,7 @@ use prometheus_client::registry::Registry;
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use std::fs;
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -29,6 +30,8 @@ pub struct ServiceSettings {
     program: PathBuf,
     config: PathBuf,
     pub log_dir: PathBuf,
+    /// The service logs to the agent's standard output, and doesn't get the variables of `host-agent join`.
+    pub is_joined: bool,
 }
 
 impl ServiceSettings {
@@ -38,6 +41,7 @@ impl ServiceSettings {
             program: source.required("program", "the service's binary"),
             config: source.required("service_config", "the service's settings"),
             log_dir: source.required("log_dir", "where the service's log goes"),
+            is_joined: false,
         }
     }
 }
@@ -84,7 +88,7 @@ fn write_in_place(path: &Path, line: &str) -> std::io::Result<()> {
     file.set_len(line.len() as u64)
 }
 
-fn send(pid: u32, signal: Signal) {
+pub fn send(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw)
         && let Err(e) = rustix::process::kill_process(pid, signal)
     {
@@ -114,6 +118,10 @@ impl Service {
         self.wanted.send_replace(running);
     }
 
+    pub fn pid(&self) -> Option<u32> {
+        self.state.lock().pid
+    }
+
     pub fn status(&self) -> Value {
         let state = self.state.lock();
         json!({"service": self.settings.name, "service_pid": state.pid, "restarts": state.restarts,
@@ -139,8 +147,14 @@ impl Service {
     fn start(&self) -> Result<Child> {
         fs::create_dir_all(&self.settings.log_dir)?;
         let path = self.settings.log_dir.join(format!("{}.log", self.settings.name));
-        let log = fs::OpenOptions::new().create(true).append(true).open(&path)?;
-        let child = Command::new(&self.settings.program)
+        let mut command = Command::new(&self.settings.program);
+        let log = if self.settings.is_joined {
+            command.env_clear().envs(crate::joined::node_environment());
+            std::io::stdout().as_fd().try_clone_to_owned()?.into()
+        } else {
+            fs::OpenOptions::new().create(true).append(true).open(&path)?
+        };
+        let child = command
             .arg("--config")
             .arg(&self.settings.config)
             .stdin(Stdio::null())
@@ -183,7 +197,7 @@ impl Service {
     }
 
     /// Until the agent is asked to end; the service ends first.
-    pub async fn run(&self, shutdown: Shutdown) -> Result<()> {
+    pub async fn run(&self, shutdown: Shutdown, before_stop: impl Future<Output = ()>) -> Result<()> {
         self.end_leftover();
         let mut wanted = self.wanted.subscribe();
         let mut backoff = BACKOFF_MIN;
@@ -208,11 +222,15 @@ impl Service {
             };
             let exit: std::io::Result<ExitStatus> = tokio::select! {
                 status = child.wait() => status,
-                _ = wanted.wait_for(|w| !*w) => {
+                // Its result is a lock, which would block `want` while the service stops.
+                () = async { drop(wanted.wait_for(|w| !*w).await) } => {
                     self.stop(child).await?;
                     continue;
                 }
-                () = shutdown.asked() => return self.stop(child).await,
+                () = shutdown.asked() => {
+                    before_stop.await;
+                    return self.stop(child).await;
+                }
             };
             let how = exit?.to_string();
             tracing::error!(service = self.settings.name, how, "ended unexpectedly");

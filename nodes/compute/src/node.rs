@@ -89,7 +89,11 @@ async fn serve(
     let functions = functions::start(&host).await?;
     started_functions.get_or_init(|| functions.clone());
     parts.spawn(follow_idleness(host.clone(), functions.environment_count()));
-    joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
+    joining.transport.register(
+        Kind::Engines,
+        &[NodeKind::Control, NodeKind::Compute],
+        Arc::new(ControlHandler(host.clone())),
+    );
     sessions::register(&host);
     volumes::region_backup::serve(&host, pages)?;
     pages.action("/functions/retire", {
@@ -229,6 +233,9 @@ struct ControlHandler(Arc<Host>);
 impl Handler for ControlHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
+            if call.from.kind == NodeKind::Compute {
+                return volumes::moves::serve(&self.0, call).await;
+            }
             let malformed = |error| (Refusal::Malformed, error);
             let response: Response = if call.group == HEALTH_GROUP {
                 balancers::report_health(&self.0, &from_message(&call.payload).map_err(malformed)?)

@@ -13,7 +13,7 @@ pub fn folder(common: &breakwater_node::Common) -> std::path::PathBuf {
     common.data_dir.join("blobs")
 }
 
-/// Every control node holds chunks.
+/// Every control node holds chunks, unless the region has blob-nodes.
 pub async fn start(
     settings: &Settings,
     provider: Arc<dyn KeyProvider>,
@@ -34,6 +34,10 @@ pub async fn start(
         disk: settings.power_loss.disk(),
         provider,
     };
-    let settings = breakwater_blobs::Settings { reserve_bytes: settings.disk_reserve_bytes, ..Default::default() };
+    let settings = breakwater_blobs::Settings {
+        reserve_bytes: settings.disk_reserve_bytes,
+        uses_blob_nodes: settings.is_joined(),
+        ..Default::default()
+    };
     Blobs::start(parts, settings).await.context("the blobs' chunks on this node")
 }

@@ -4,12 +4,12 @@ use crate::services::Endpoints;
 use breakwater_balancer_contract::balancers::LoadBalancer;
 use breakwater_balancer_contract::node_addresses::{self, AddressHistory};
 use breakwater_balancer_contract::routes::Routes;
-use breakwater_meta::records::{NODES, NodeRecord, from_stored, to_stored};
+use breakwater_meta::records::{NodeRecord, to_stored};
 use breakwater_meta::{Compare, Op};
 use breakwater_names_contract::{MemberState, NamedAccount, NamedEndpoint, Naming, services};
 use breakwater_rehearsal::{Behaviour, Behaviours};
 use breakwater_resources::{Pass, Platform, Task, TaskError};
-use breakwater_types::{AccountId, NodeKind};
+use breakwater_types::AccountId;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,9 +38,7 @@ pub fn extend_routes(platform: &Platform, endpoints: &Endpoints, servers: &mut V
         let (.., view) = endpoints;
         let records = breakwater_elasticloadbalancing::name_records(&naming, view, &platform.region, now);
         table.extend(records.into_iter().map(|(_, name, record)| (name, record)));
-        let nodes = platform.nodes.scan_prefix(NODES);
-        let nodes = nodes.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-        let hosts: Vec<_> = nodes.filter(|node| node.kind == NodeKind::Compute).collect();
+        let hosts = NodeRecord::zonal_hosts(&platform.nodes);
         balancers.add_nodes(&naming, view, &hosts, now);
     }
     if !table.is_empty() {

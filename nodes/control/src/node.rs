@@ -72,6 +72,9 @@ impl Node {
         let identities = Identities::start(settings, &network, &stores, &clock, pages).await?;
         let base = Base::start(settings, &network, &stores, &identities, &clock).await?;
         serving::serve_admin(&base.platform, pages);
+        if settings.is_joined() {
+            breakwater_control_hosts::start(&base.platform, settings.common.account.clone(), pages);
+        }
         serving::serve_hosts(settings, &base.platform, &stores, &identities);
         let parts = NodeParts {
             tables: base.tables.clone(),

@@ -152,7 +152,7 @@ pub fn start(
         node.database_certificates.clone(),
     );
     breakwater_rds::serve_admin(&rds, pages);
-    let dax = breakwater_dax::start(platform, settings.dax);
+    let dax = breakwater_dax::start(platform, settings.dax, settings.dax_nodes);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
     crate::peer_buckets::connect(platform, s3.clone(), rds.clone());

@@ -56,9 +56,16 @@ pub struct Settings {
     /// How often tables follow the state of their KMS keys.
     pub table_keys_every: Duration,
     pub functions: Functions,
+    pub dax_nodes: Option<std::net::SocketAddrV4>,
+    pub faults_allowed: bool,
 }
 
 impl Settings {
+    /// Whether the region is on several machines, whose hosts have joined by token.
+    pub fn is_joined(&self) -> bool {
+        self.common.edge_keys.is_some()
+    }
+
     pub fn control_nodes(&self) -> Vec<breakwater_types::NodeName> {
         self.common.control.iter().map(|node| node.name.clone()).collect()
     }
@@ -103,7 +110,9 @@ impl Settings {
             source.optional("cache_addresses", "the first of the addresses that caches have of their own");
         // The addresses of databases follow those of caches. Earlier builds read node.toml too, so it has no new line.
         let after_caches = match cache_addresses {
-            Some(IpAddr::V4(first)) if first.is_loopback() => Some(Ipv4Addr::from_bits(first.to_bits() + 256)),
+            Some(IpAddr::V4(first)) if first.is_loopback() || common.edge_keys.is_some() => {
+                Some(Ipv4Addr::from_bits(first.to_bits() + 256))
+            }
             _ => None,
         };
         Settings {
@@ -124,6 +133,8 @@ impl Settings {
                 own: after_caches,
             },
             maintenance_windows: source.or("maintenance_windows", false, "RDS honours ApplyImmediately=false"),
+            dax_nodes: source.optional("dax_nodes", "where edges publish the first node of the first cluster of DAX"),
+            faults_allowed: breakwater_control_hosts::read_faults_allowed(source),
             functions: functions.unwrap_or_default(),
             table_keys_every: Duration::from_secs(table_keys_s),
             instance_credentials_s: lasts_s,

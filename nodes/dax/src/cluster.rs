@@ -41,6 +41,7 @@ const UNREACHABLE_DURATION: Duration = Duration::from_secs(3);
 pub struct Host {
     pub me: NodeName,
     pub address: IpAddr,
+    pub published: Option<std::net::SocketAddrV4>,
     /// The time at which each unreachable dax-node last failed to respond.
     pub unreachable: parking_lot::Mutex<HashMap<NodeName, Instant>>,
     /// The dax-nodes that missed an invalidation, each with the cluster. Their item caches are cleared when they

@@ -13,7 +13,7 @@ use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::idle;
-use breakwater_node::{Pages, Shutdown, Source};
+use breakwater_node::{Pages, Shutdown};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{NodeKind, NodeName};
 use breakwater_uring::Workers;
@@ -32,7 +32,6 @@ use tokio::time::Instant;
 const START_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How often clusters are reconciled and their other nodes are probed.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let common = &settings.common;
@@ -62,14 +61,12 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
 
 /// Follows the setting `dynamos`, which changes when a data node is added or removed.
 async fn follow_dynamos(dynamodb: &DynamoDb) {
-    loop {
-        let dynamos =
-            tokio::task::spawn_blocking(|| read_dynamos(&mut Source::from_process())).await.unwrap_or_default();
-        // The list is empty if the file can't be read.
-        if !dynamos.is_empty() {
-            dynamodb.set_fronts(dynamos);
+    let mut dynamos = breakwater_node::follow_setting(Vec::new(), read_dynamos);
+    while dynamos.changed().await.is_ok() {
+        let fronts = dynamos.borrow_and_update().clone();
+        if !fronts.is_empty() {
+            dynamodb.set_fronts(fronts);
         }
-        tokio::time::sleep(idle::aligned(RELOAD_INTERVAL)).await;
     }
 }
 
@@ -113,6 +110,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     }
     let host = Host {
         address: common.address,
+        published: settings.published,
         nodes,
         me: common.name.clone(),
         unreachable: Mutex::default(),

@@ -288,11 +288,16 @@ impl Session {
             }
             let entry = self.node.host.nodes.get(&node_key(host))?;
             let record: NodeRecord = from_stored(&entry.value).ok()?;
+            let at = self
+                .node
+                .host
+                .published
+                .map_or((record.rpc.ip(), cluster.port()).into(), |first| cluster.published(first, n));
             Some(Endpoint {
                 node_id: n as i64 + 1,
                 hostname: host.to_string(),
-                address: record.rpc.ip(),
-                port: cluster.port(),
+                address: at.ip(),
+                port: at.port(),
                 role: Role::Leader,
                 availability_zone: record.zone.map(|zone| aws_name(zone.as_str())).unwrap_or_default(),
                 leader_session_id: 1,

@@ -12,6 +12,7 @@ pub struct Settings {
     pub connections_max: usize,
     pub follow_tables: bool,
     pub io_uring: bool,
+    pub published: Option<std::net::SocketAddrV4>,
 }
 
 pub fn read_dynamos(source: &mut Source) -> Vec<Named> {
@@ -28,6 +29,7 @@ impl Settings {
             connections_max: source.or("connections_max", 4_096, "maximum open connections of a cluster's node"),
             follow_tables: source.or("follow_tables", true, "invalidate cached items when a write bypasses DAX"),
             io_uring: source.or("io_uring", true, "serve clients with io_uring where the kernel allows it"),
+            published: source.optional("dax_nodes", "where edges publish the first node of the first cluster of DAX"),
             common,
         }
     }

@@ -235,6 +235,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         zone: common.zone.clone(),
         rpc: SocketAddr::new(common.address, common.rpc_port),
         raft_id: member.raft_id,
+        is_draining: false,
     };
     let context = front.context();
     follow_formats(&common.name, &meta, &member.store, &clock, formats.clone()).await?;

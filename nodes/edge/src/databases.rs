@@ -17,13 +17,12 @@ mod tests;
 use crate::names::{self, ZonesOffer};
 use crate::status_page;
 use breakwater_balancer_contract::routes::Routes;
-use breakwater_node::Named;
 use futures::future::join_all;
 use listener::Endpoint;
 use probes::Probes;
 use route::{ListenAddress, Route, newest, read};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,10 +40,9 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Databases {
     /// Where the endpoints are published.
     pub address: IpAddr,
-    /// The status pages of the control nodes.
-    pub controls: Vec<Named>,
-    /// The port of the status pages, which is the same on all hosts.
-    pub status_port: u16,
+    pub peers: watch::Receiver<crate::Peers>,
+    /// The ports of the status pages of sql-nodes and cache-nodes.
+    pub status_ports: BTreeSet<u16>,
     /// The maximum number of connections across all endpoints.
     pub open_max: usize,
     /// The same pages have the routes of DNS names, which are passed on here.
@@ -73,14 +71,15 @@ impl Databases {
         let mut open: BTreeMap<ListenAddress, watch::Sender<Route>> = BTreeMap::new();
         let connections = Arc::new(Semaphore::new(self.open_max));
         let mut stopping = self.stopping.clone();
-        let probes = Arc::new(Probes::new(self.status_port));
+        let probes = Arc::new(Probes::new(self.status_ports.clone()));
         let mut last_response = Instant::now();
         loop {
             let started = Instant::now();
-            let pages = join_all(self.controls.iter().map(|control| fetch_status(control.address)));
+            let controls = self.peers.borrow().controls.clone();
+            let pages = join_all(controls.iter().map(|control| fetch_status(control.address)));
             let (pages, round) = tokio::join!(pages, probes.run(started));
             self.names.send_if_modified(|routes| names::update_routes(routes, &pages));
-            self.zones.send_if_modified(|offer| ZonesOffer::update(offer, &self.controls, &pages));
+            self.zones.send_if_modified(|offer| ZonesOffer::update(offer, &controls, &pages));
             let responses: Vec<Vec<Route>> = pages.iter().flatten().filter_map(read).collect();
             // If no control node responds, the current routes stay in effect.
             if !responses.is_empty() {

@@ -267,7 +267,7 @@ impl Forwarder {
     /// Sends the client's address to a front door that reads the PROXY protocol.
     async fn send_proxy_header(&self, source: SocketAddr, backend: &Backend, server: &mut Stream) -> io::Result<()> {
         match backend.reads_proxy_header() {
-            true => server.write_all(&breakwater_net::proxy::header(source, self.address)).await,
+            true => server.write_all(&breakwater_signed_proxy::header(source, self.address, "")).await,
             false => Ok(()),
         }
     }

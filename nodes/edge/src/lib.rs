@@ -12,7 +12,9 @@ mod silence;
 mod status_page;
 
 use backend::Backends;
+use breakwater_hosts_contract::Port;
 use breakwater_node::{Common, Named, Pages, Source, run, settings};
+use breakwater_types::NodeKind;
 use databases::Databases;
 use forward::{Forwarder, Metrics};
 use names::{DnsServer, Names, follow_zones};
@@ -28,16 +30,13 @@ const DATABASE_CONNECTIONS_MAX: usize = 1 << 17;
 const NAME_CONNECTIONS_MAX: usize = 1 << 15;
 /// The client's socket, and the server's socket or the lifeline.
 const FILES_PER_CONNECTION: usize = 2;
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Ports {
     front: SocketAddr,
     dynamodb: SocketAddr,
     console: Option<SocketAddr>,
     databases: Option<IpAddr>,
-    controls: Vec<Named>,
-    fronts: Vec<Named>,
-    dynamos: Vec<Named>,
+    peers: Peers,
     connections_max: usize,
     database_connections_max: usize,
     first_byte_ms: u64,
@@ -54,9 +53,7 @@ fn read(source: &mut Source) -> (Common, Ports) {
         dynamodb: source.required("dynamodb", "where the DynamoDB endpoint of the data nodes is published"),
         console: source.optional("console", "another port for the AWS endpoint, where browsers block the first one"),
         databases: source.optional("databases", "address at which the endpoints of databases are published"),
-        controls: source.or("controls", vec![], "pages of control nodes, which know the databases"),
-        fronts: source.required("fronts", "front doors of control nodes"),
-        dynamos: read_dynamos(source),
+        peers: Peers::read(source),
         connections_max,
         database_connections_max: source.or(
             "database_connections_max",
@@ -69,21 +66,35 @@ fn read(source: &mut Source) -> (Common, Ports) {
     (common, ports)
 }
 
-fn read_dynamos(source: &mut Source) -> Vec<Named> {
-    source.required("dynamos", "front doors of dynamo nodes; read again every second")
+/// The settings that change when a host is added, removed or gets another address. They are read again every second.
+#[derive(Clone, PartialEq)]
+struct Peers {
+    controls: Vec<Named>,
+    fronts: Vec<Named>,
+    dynamos: Vec<Named>,
+    computes: Vec<Named>,
 }
 
-/// Follows the setting `dynamos`, which changes when a data node is added or removed.
-async fn follow_dynamos(backends: Arc<Backends>) {
-    loop {
-        tokio::time::sleep(breakwater_net::idle::aligned(RELOAD_INTERVAL)).await;
-        let dynamos =
-            tokio::task::spawn_blocking(|| read_dynamos(&mut Source::from_process())).await.unwrap_or_default();
-        // The list is empty if the file can't be read.
-        if !dynamos.is_empty() {
-            backends.set(&dynamos);
+impl Peers {
+    fn read(source: &mut Source) -> Peers {
+        Peers {
+            controls: source.or("controls", vec![], "pages of control nodes, which know the databases"),
+            fronts: source.required("fronts", "front doors of control nodes"),
+            dynamos: source.required("dynamos", "front doors of dynamo nodes; read again every second"),
+            computes: source.or("computes", vec![], "pages of compute-nodes whose public addresses this edge forwards"),
         }
     }
+}
+
+fn follow_backends(mut peers: tokio::sync::watch::Receiver<Peers>, list: fn(&Peers) -> &[Named]) -> Arc<Backends> {
+    let backends = Backends::watch(list(&peers.borrow_and_update()));
+    let updated = backends.clone();
+    tokio::spawn(async move {
+        while peers.changed().await.is_ok() {
+            updated.set(list(&peers.borrow_and_update()));
+        }
+    });
+    backends
 }
 
 /// Runs the node until it is told to stop.
@@ -94,7 +105,7 @@ pub fn main() -> ExitCode {
         Err(code) => return code,
     };
     run("edge-node", &common.clone(), |shutdown| async move {
-        let pages = Pages::new(json!({"name": common.name, "kind": "edge", "zone": null}));
+        let pages = Pages::new(json!({"name": common.name, "kind": "edge", "zone": common.zone}));
         // Front doors trust this address. Of a machine's loopback addresses another one would be taken by itself.
         if common.address.is_loopback() {
             breakwater_net::set_source(common.address);
@@ -106,10 +117,16 @@ pub fn main() -> ExitCode {
         let mut backends = Vec::new();
         let (stop, stopping) = tokio::sync::watch::channel(false);
         let mut forwarding = tokio::task::JoinSet::new();
-        let console = ports.console.map(|address| (address, Backends::watch(&ports.fronts)));
-        let dynamos = Backends::watch(&ports.dynamos);
-        tokio::spawn(follow_dynamos(dynamos.clone()));
-        let published = [(ports.front, Backends::watch(&ports.fronts)), (ports.dynamodb, dynamos)];
+        let is_joined = common.edge_keys.is_some();
+        if is_joined {
+            breakwater_signed_proxy::sign_with(breakwater_identity::enrolment_key(&common.identity_dir)?);
+        }
+        let status_port = |kind| if is_joined { Port::Status.of(kind) } else { common.metrics_port };
+        let peers = breakwater_node::follow_setting(ports.peers, Peers::read);
+        let fronts = || follow_backends(peers.clone(), |peers| &peers.fronts);
+        let console = ports.console.map(|address| (address, fronts()));
+        let published =
+            [(ports.front, fronts()), (ports.dynamodb, follow_backends(peers.clone(), |peers| &peers.dynamos))];
         for (address, behind) in published.into_iter().chain(console) {
             let listener = breakwater_net::Listener::bind(address).await?;
             backends.push(behind.clone());
@@ -140,8 +157,8 @@ pub fn main() -> ExitCode {
             tokio::spawn(
                 Databases {
                     address,
-                    controls: ports.controls,
-                    status_port: common.metrics_port,
+                    peers: peers.clone(),
+                    status_ports: [NodeKind::Sql, NodeKind::Cache].map(status_port).into(),
                     open_max,
                     names,
                     zones,
@@ -153,7 +170,11 @@ pub fn main() -> ExitCode {
             // Names may use half of that quarter.
             let open_max = NAME_CONNECTIONS_MAX.min(open_files / 8 / FILES_PER_CONNECTION);
             let interface_address = ports.assigns_names.then_some(common.address);
-            tokio::spawn(Names { status_port: common.metrics_port, interface_address, open_max, table }.run(routes));
+            let public = is_joined.then(|| names::PublicAddresses::start(peers, open_max));
+            tokio::spawn(
+                Names { status_port: status_port(NodeKind::Compute), interface_address, open_max, table, public }
+                    .run(routes),
+            );
         }
         pages.set_status({
             let backends = backends.clone();

@@ -52,7 +52,8 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
     });
     let vault = Arc::new(Vault::new(root.clone()));
     // This must not wait for the control store, whose nodes need their keys to open it.
-    let nodes_with_stores = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql];
+    let nodes_with_stores =
+        [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql, NodeKind::Blob];
     transport.register(Kind::StoreKeys, &nodes_with_stores, Arc::new(StoreKeysHandler(vault.clone())));
     removed::refuse(Mirror::start(meta.clone(), removed::NODE_STATES.to_vec()), transport.clone());
     let (stop, stopping) = tokio::sync::watch::channel(false);

@@ -9,7 +9,10 @@ use breakwater_identity::{CERTIFICATE_LIFE_S, issuer_name, new_request, write_se
 use breakwater_sql_contract::DatabaseRecord;
 use breakwater_supervisor::Programs;
 use breakwater_types::formats::INTEGRITY;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::server::ParsedCertificate;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +81,14 @@ impl Certificate {
         self.name == name && (-CLOCK_SKEW_MAX_S..RENEWAL_AGE_S).contains(&now_unix_s.saturating_sub(self.issued_unix_s))
     }
 
+    /// Replicas verify the address, and a joined host's may have changed.
+    fn has_address(&self, address: IpAddr) -> bool {
+        let Ok(der) = CertificateDer::from_pem_slice(self.certificate_pem.as_bytes()) else { return false };
+        ParsedCertificate::try_from(&der)
+            .and_then(|it| rustls::client::verify_server_name(&it, &address.into()))
+            .is_ok()
+    }
+
     /// Copies it into a server's folder, with the CA's certificate. Returns true if anything has changed.
     pub fn install(&self, host: &Host, programs: &Programs, folder: &Path) -> io::Result<bool> {
         let ca_pem = fs::read_to_string(host.identity.join("ca.pem"))?;
@@ -121,7 +132,7 @@ impl Renewal {
         }
         let is_first = stored.is_none();
         let signer = issuer_name(&fs::read_to_string(host.identity.join("ca.pem"))?);
-        let stored = stored.filter(|it| issuer_name(&it.certificate_pem) == signer);
+        let stored = stored.filter(|it| issuer_name(&it.certificate_pem) == signer && it.has_address(host.address));
         let is_current = stored.is_some_and(|it| it.is_current(&record.certificate_name(), host.power.clock.unix_s()));
         if !is_current && self.request.is_none() && self.failed_at.is_none_or(|at| at.elapsed() > RETRY_DELAY) {
             self.request = Some(tokio::spawn(Certificate::request(host.clone(), record.clone(), is_first)));

@@ -286,6 +286,7 @@ impl Region {
                 zone: Some(Zone::new(*zone)?),
                 rpc: node.address,
                 raft_id: raft_id_of(&node.name, 1),
+                is_draining: false,
             };
             let value = to_stored(&record).map_err(anyhow::Error::msg)?;
             let txn = Txn { success: vec![Op::put(node_key(&node.name), value)], ..Txn::default() };
@@ -293,6 +294,54 @@ impl Region {
         }
         for node in &self.nodes {
             node.nodes.wait_for(revision, patience()).await.then_some(()).context("the nodes' records")?;
+        }
+        Ok(())
+    }
+
+    /// Appends it to the nodes.
+    pub async fn add_blob_node(&mut self, zone: &str, settings: &Settings) -> Result<()> {
+        let name = format!("blob-node-{}", self.nodes.len());
+        let Peer { name, transport, address } = peer(&self.ca, &self.clock, &name, NodeKind::Blob).await?;
+        for other in &self.nodes {
+            other.transport.set_address(&name, address);
+            transport.set_address(&other.name, other.address);
+        }
+        let control = &self.nodes[0];
+        let meta = MetaClient::new(transport.clone(), control.holders.clone());
+        let node = Node {
+            nodes: Mirror::start(meta.clone(), NODES.to_vec()),
+            dir: self.dir.join(name.as_str()),
+            groups: control.groups.clone(),
+            formats: control.formats.clone(),
+            holders: control.holders.clone(),
+            clock: self.clock.clone(),
+            blobs: Mutex::default(),
+            name,
+            transport,
+            address,
+            meta,
+        };
+        std::fs::create_dir_all(&node.dir)?;
+        self.record_blob_node(&node, zone, false).await?;
+        node.start_blobs(settings).await;
+        self.nodes.push(node);
+        Ok(())
+    }
+
+    pub async fn record_blob_node(&self, node: &Node, zone: &str, is_draining: bool) -> Result<()> {
+        let zone = Some(Zone::new(zone)?);
+        let record = NodeRecord {
+            name: node.name.clone(),
+            kind: NodeKind::Blob,
+            zone,
+            rpc: node.address,
+            raft_id: 0,
+            is_draining,
+        };
+        let success = vec![Op::put(node_key(&node.name), to_stored(&record).map_err(anyhow::Error::msg)?)];
+        let revision = node.meta.txn(Txn { success, ..Txn::default() }, patience()).await?.revision;
+        for node in self.nodes.iter().chain([node]) {
+            anyhow::ensure!(node.nodes.wait_for(revision, patience()).await, "{} lags behind", node.name);
         }
         Ok(())
     }

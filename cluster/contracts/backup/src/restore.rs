@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The launcher's own requests to the backup's target time out sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pending {
     pub item: Item,
     pub detail: String,

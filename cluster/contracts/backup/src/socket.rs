@@ -126,7 +126,7 @@ impl Client {
         UnixStream::connect(socket).map(Client::new)
     }
 
-    fn new(stream: UnixStream) -> Client {
+    pub fn new(stream: UnixStream) -> Client {
         Client { stream, data: io::Cursor::default(), result: None }
     }
 

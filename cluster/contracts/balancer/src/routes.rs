@@ -10,8 +10,8 @@ use breakwater_compute_contract::firewall::TCP;
 use breakwater_compute_contract::networks::{NetworkInterface, Peer, Rule, SecurityGroup};
 use breakwater_compute_contract::prefix_lists::expand_rules;
 use breakwater_meta::Mirror;
-use breakwater_meta::records::{NODES, NodeRecord, from_stored};
-use breakwater_types::{AccountId, NodeKind};
+use breakwater_meta::records::{NodeRecord, from_stored};
+use breakwater_types::AccountId;
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -66,6 +66,9 @@ pub struct HostStatus {
     pub is_cut: bool,
     /// What the machine lacks to run the load balancers of its zone.
     pub unavailable: Option<String>,
+    /// The public addresses and ports of instances that edges must forward to this host.
+    #[serde(default)]
+    pub public: Vec<std::net::SocketAddrV4>,
 }
 
 /// Where a node accepts connections that begin with a PROXY header. The header's destination has the listener's port.
@@ -131,9 +134,7 @@ impl Routes {
             return None;
         }
         let names = read_names(view);
-        let entries = if names.is_empty() { Vec::new() } else { nodes.scan_prefix(NODES) };
-        let records = entries.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-        let hosts: Vec<_> = records.filter(|node| node.kind == NodeKind::Compute).collect();
+        let hosts = if names.is_empty() { Vec::new() } else { NodeRecord::zonal_hosts(nodes) };
         let routes = names.iter().flat_map(|name| match &name.target {
             None => Vec::new(),
             Some(NameTarget::PublicAddress(to)) => {

@@ -19,6 +19,8 @@ pub struct Volume {
     pub encryption: Option<Encryption>,
     pub attachment: Option<Attachment>,
     pub created_unix_ms: i64,
+    /// The host that has the image, until `host` has copied it. Meanwhile the state is `Creating`. Set from format 9 on.
+    pub moving_from: Option<NodeName>,
 }
 
 resource!(Volume, "volume");

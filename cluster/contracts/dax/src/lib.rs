@@ -15,6 +15,14 @@ pub const LISTS: &[u8] = b"engines/dax/lists/";
 pub const PORT: u16 = 28_111;
 pub const CLUSTERS_MAX: u16 = 100;
 
+/// As at AWS.
+pub const NODES_MAX: usize = 11;
+
+/// All clusters share these addresses, each with its own port.
+pub fn node_address(first: std::net::Ipv4Addr, index: usize) -> std::net::Ipv4Addr {
+    std::net::Ipv4Addr::from_bits(first.to_bits().wrapping_add(index as u32))
+}
+
 /// The key that reserves a number for a cluster.
 pub fn number_key(number: u16) -> Vec<u8> {
     format!("engines/dax/numbers/{number:05}").into_bytes()
@@ -58,6 +66,11 @@ pub struct ClusterRecord {
 impl ClusterRecord {
     pub fn port(&self) -> u16 {
         PORT + self.number
+    }
+
+    /// Where edges publish the node with this index, given the endpoint of the first cluster's first node.
+    pub fn published(&self, first: std::net::SocketAddrV4, index: usize) -> SocketAddr {
+        (node_address(*first.ip(), index), first.port() + self.number).into()
     }
 }
 

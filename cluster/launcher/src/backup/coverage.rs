@@ -11,7 +11,11 @@ use std::path::Path;
 const COPIED: [&str; 3] = ["data-nodes.json", "node-settings.toml", "init/completed.json"];
 
 /// The names in the region's folder, without their extensions.
-const REGION: [&str; 15] = [
+const REGION: [&str; 18] = [
+    // A region that is restored onto several machines gets new ones.
+    "certificate",
+    "remote",
+    "tokens",
     // They are in the manifest.
     "data-nodes",
     "hosts",

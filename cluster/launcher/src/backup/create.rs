@@ -164,7 +164,11 @@ impl Job {
                 format: inventory.format,
                 settings: region.settings.clone(),
                 has_public_addresses: inventory.has_public_addresses,
-                keys: RegionKeys::read(&region.root, &host_plans(&region.hosts))?,
+                keys: match &region.remote {
+                    Some(remote) => remote.region_keys(&region.hosts)?,
+                    None => RegionKeys::read(&region.root, &host_plans(&region.hosts))?,
+                },
+                roster: region.remote.as_ref().map(|remote| remote.describe()).transpose()?.map(|it| it.view.roster),
                 files: coverage::read_files(&region.root)?,
                 imports: BTreeMap::new(),
                 resources: inventory.resources.iter().map(|it| (it.item.to_string(), it.description.clone())).collect(),

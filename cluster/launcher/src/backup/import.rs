@@ -6,11 +6,9 @@ use super::restore::of_host;
 use crate::region::create_folder;
 use crate::waiting::RestartCounts;
 use crate::{Host, Region, load};
-use anyhow::{Context, Result, bail, ensure};
-use breakwater_backup_contract::{RESTORE_SOCKET, Request, bind, serve_connection};
+use anyhow::{Result, bail, ensure};
+use breakwater_backup_contract::{RESTORE_SOCKET, bind, serve_connection};
 use breakwater_types::NodeKind;
-use serde_json::Value;
-use std::io::Write;
 use std::os::unix::net::UnixListener;
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
@@ -61,13 +59,6 @@ pub fn run(region: &Region, source: &Source, started: &dyn Fn() -> Result<()>, r
 }
 
 impl<'a> Server<'a> {
-    fn send(&self, request: Request, output: &mut dyn Write) -> Result<Value> {
-        let Request::Read(item) = request else { bail!("unsupported request") };
-        let Source { repository, id, manifest } = self.source;
-        let stream = manifest.streams.get(&item.to_string()).with_context(|| format!("the backup has no {item}"))?;
-        repository.read(id, stream, output, &|bytes| self.progress.add(bytes)).map(|()| Value::Null)
-    }
-
     /// Why a host's import may not advance.
     fn obstacle(&self, host: &Host) -> Result<String> {
         let Some(status) = self.region.node_status(host) else { return Ok(format!("{} (not running)", host.name)) };
@@ -100,7 +91,10 @@ impl<'a> Server<'a> {
                     );
                     importer.connections_left -= 1;
                     scope.spawn(move || {
-                        serve_connection(&stream, Box::new(|request, output| self.send(request, output)))
+                        serve_connection(
+                            &stream,
+                            Box::new(|request, output| self.source.send(request, output, &self.progress)),
+                        )
                     });
                 }
                 thread::sleep(POLL_INTERVAL);

@@ -8,6 +8,7 @@ mod create;
 mod description;
 mod import;
 mod progress;
+pub mod remote_import;
 pub mod restore;
 mod s3;
 pub mod schedule;

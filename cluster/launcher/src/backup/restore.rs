@@ -8,11 +8,10 @@ use super::{Source, import};
 use crate::region::{create_folder, host_plans, write_private};
 use crate::{Host, Region, Settings, StartOptions, names, sandbox};
 use anyhow::{Context, Result, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use breakwater_backup_contract::{Item, Restore};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::path::{Component, Path};
+use std::path::Path;
 
 const MARKER: &str = "restoring";
 
@@ -63,6 +62,10 @@ pub struct Request<'a> {
 impl Request<'_> {
     fn settings(&self, source: &Source) -> Result<Settings> {
         let description = &source.manifest.description;
+        ensure!(
+            description.roster.is_none(),
+            "the backup is of a region on several machines: `region create --from` restores it"
+        );
         let stored = &description.settings;
         let mut settings =
             self.options.applied_to(Settings { name: self.name.to_owned(), host_commands: false, ..stored.clone() });
@@ -125,13 +128,7 @@ impl Restoring {
 
     fn write_files(&self, region: &Region) -> Result<()> {
         let description = &self.source.manifest.description;
-        for (name, contents) in &description.files {
-            let is_relative = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
-            ensure!(is_relative, "the backup has a file outside the region's folder");
-            let path = region.root.join(name);
-            path.parent().map_or(Ok(()), create_folder)?;
-            write_private(&path, &BASE64_STANDARD.decode(contents)?)?;
-        }
+        description.write_files(&region.root)?;
         // `up` writes it again, readable for all users.
         let _ = fs::remove_file(region.ca_pem());
         write_private(&region.root.join("region.json"), &serde_json::to_vec_pretty(&region.settings)?)?;

@@ -2,10 +2,12 @@
 
 use super::progress::{Progress, Report};
 use super::{Description, Location};
-use anyhow::{Context, Result, ensure};
-use breakwater_backup_contract::Item;
+use anyhow::{Context, Result, bail, ensure};
+use breakwater_backup_contract::{Item, Request};
 use breakwater_repository::{BackupId, Manifest, Repository};
 use breakwater_types::formats;
+use serde_json::Value;
+use std::io::Write;
 use std::path::Path;
 
 pub struct Source {
@@ -39,6 +41,14 @@ impl Source {
         omissions.push(format!("{name}, because of --skip"));
         self.manifest.streams.remove(name);
         Ok(())
+    }
+
+    /// Responds to a node that is being restored.
+    pub(super) fn send(&self, request: Request, output: &mut dyn Write, progress: &Progress<'_>) -> Result<Value> {
+        let Request::Read(item) = request else { bail!("unsupported request") };
+        let stream =
+            self.manifest.streams.get(&item.to_string()).with_context(|| format!("the backup has no {item}"))?;
+        self.repository.read(&self.id, stream, output, &|bytes| progress.add(bytes)).map(|()| Value::Null)
     }
 
     pub fn bytes(&self) -> u64 {

@@ -109,6 +109,10 @@ impl Backup {
 
     fn create(&self, args: &RegionArgs) -> Result<()> {
         let region = args.existing()?;
+        ensure!(
+            region.remote.is_none() || self.every.is_none(),
+            "on several machines, use a timer of the workstation instead of --every"
+        );
         let (location, key) = self.access.resolve(self.target.as_ref().context("the target is missing")?, args)?;
         let job = Job { location, key, keep: self.keep, allows_incomplete: self.allow_incomplete, rewrites: self.full };
         say(&job.run(&region, &step)?);

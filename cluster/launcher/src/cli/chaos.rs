@@ -248,6 +248,11 @@ impl Fault {
             bail!("{} takes one target: unexpected argument {ms}", self.action());
         }
         let options = &self.table_options;
+        let is_undo =
+            ["start", "resume", "heal", CLEAR].contains(&self.action()) || options.throttling.off || self.ms == Some(0);
+        if let Some(remote) = region.remote.as_ref().filter(|_| !is_undo) {
+            remote.prepare_fault(&region)?;
+        }
         options.check(self.action())?;
         let account = options.account.as_ref();
         let names_resource = [SPLIT, MOVE, THROTTLE, STALE, ERRORS, DELAY].contains(&self.action())

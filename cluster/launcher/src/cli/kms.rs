@@ -12,6 +12,7 @@ use clap::Subcommand;
 use rustix::termios::isatty;
 use serde_json::json;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,9 +49,11 @@ impl Kms {
         let region = args.existing()?;
         match self {
             Kms::Seal { token: true, .. } => seal_by_tokens(&region),
-            Kms::Seal { shares, threshold, .. } => seal(&region, threshold, shares),
+            Kms::Seal { shares, threshold, .. } => {
+                region.change_root_key(|root| seal(&region, root, threshold, shares))
+            }
             Kms::Unseal => unseal(&region),
-            Kms::Rekey { shares, threshold } => rekey(&region, threshold, shares),
+            Kms::Rekey { shares, threshold } => region.change_root_key(|root| rekey(&region, root, threshold, shares)),
         }
     }
 }
@@ -67,13 +70,13 @@ fn seal_by_tokens(region: &Region) -> Result<()> {
     Ok(())
 }
 
-fn seal(region: &Region, threshold: u8, shares: u8) -> Result<()> {
-    let texts = seal_by_shares(&region.root, threshold, shares)?;
+fn seal(region: &Region, root: &Path, threshold: u8, shares: u8) -> Result<()> {
+    let texts = seal_by_shares(root, threshold, shares)?;
     for text in &texts {
         print(text)?;
     }
     // Delete the unseal key only after the shares are printed, so that a failure can't lock the root key for good.
-    delete_unseal_key(&region.root)?;
+    delete_unseal_key(root)?;
     say(&format!(
         "\nThese shares won't be shown again. A kms-node that starts while no other is running needs {threshold} of them: {}",
         region.hints.command("kms unseal")
@@ -99,15 +102,15 @@ fn read_root_key(copies: Vec<SharedRoot>) -> Result<RootKey> {
     }
 }
 
-fn rekey(region: &Region, threshold: u8, shares: u8) -> Result<()> {
+fn rekey(region: &Region, root: &Path, threshold: u8, shares: u8) -> Result<()> {
     let _lock = crate::upgrade::lock(region)?;
-    let copies = SharedRoot::all(&region.root)?;
+    let copies = SharedRoot::all(root)?;
     ensure!(!copies.is_empty(), "the root key has no shares: {} creates them", region.hints.command("kms seal"));
     ensure!((2..=shares).contains(&threshold), "the threshold must be at least 2 and at most the number of shares");
     let (sealed, texts) = SharedRoot::new(&read_root_key(copies)?, threshold, shares)?;
     // The current shares must work until the new ones are printed.
     ensure!(texts.iter().all(|text| print(text).is_ok()), "failed to print the new shares, so nothing has changed");
-    sealed.store(&region.root)?;
+    sealed.store(root)?;
     eprintln!("\nThese shares won't be shown again. Backups from before now still need the previous ones.");
     Ok(())
 }

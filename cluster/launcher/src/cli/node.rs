@@ -12,25 +12,25 @@ use serde_json::json;
 
 #[derive(Subcommand)]
 pub enum Node {
-    /// Starts a new data node in a zone. Replicas then move to it.
+    /// Starts a new data node in a zone. Replicas then move to it. On several machines, it only undoes a drain.
     Add {
         /// az-a, az-b or az-c. The name of a drained node undoes the drain.
         zone: String,
     },
-    /// Moves all replicas to the other data nodes of the zone, and waits until that is done.
+    /// Moves a host's work to the other hosts of its zone, and waits until that is done.
     Drain {
-        /// A data node, such as dynamo-node-b1.
+        /// A data node, such as dynamo-node-b1. On several machines, any host, or a slot for all of its hosts.
         node: String,
     },
-    /// Removes a data node for good, and deletes its data and identity. A node that is ready is drained first.
+    /// Removes a host for good. On one machine, it also deletes its data. A node that is ready is drained first.
     Remove {
-        /// A data node, such as dynamo-node-b1.
+        /// A data node, such as dynamo-node-b1. On several machines, any host, or a slot for all of its hosts.
         node: String,
         /// Don't drain the node. Its partitions have two replicas until the third has been replaced.
         #[arg(long)]
         now: bool,
     },
-    /// Revokes a host of any kind, starts an empty one in its place, and waits until that has its copies.
+    /// On one machine, revokes any host, starts an empty one in its place, and waits until that has its copies.
     Replace {
         /// A host, such as control-node-b1.
         host: String,
@@ -38,7 +38,12 @@ pub enum Node {
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Lists the data nodes with their state, replicas, leaders and size.
+    /// On several machines, lets a waiting host join.
+    Approve {
+        /// As `node list` and the host's log show it.
+        id: String,
+    },
+    /// Lists the data nodes with their state, replicas, leaders and size. On several machines, lists all hosts.
     List {
         /// Print JSON.
         #[arg(long)]
@@ -49,6 +54,9 @@ pub enum Node {
 impl Node {
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let region = args.existing()?;
+        if let Some(remote) = &region.remote {
+            return super::region::hosts::run(self, remote);
+        }
         let mut report = |line: &str| say(&format!("  {line}"));
         match self {
             Node::Add { zone: node } if DataNode::parse(node).is_some() => {
@@ -68,6 +76,7 @@ impl Node {
                 crate::recovery::replace(&region, host, *accept_loss, &mut report)?;
                 say(&format!("replaced {host}"));
             }
+            Node::Approve { .. } => anyhow::bail!("only the hosts of a region on several machines wait for approval"),
             Node::List { json: true } => print(&json!({"nodes": data_nodes::list(&region)?}).to_string())?,
             Node::List { json: false } => list(&region)?,
         }

@@ -5,6 +5,7 @@ use super::up::Start;
 use super::{RegionArgs, identity, kms};
 use crate::backup::restore::{Request, Restoring};
 use crate::backup::{Location, S3Options, Source};
+use crate::remote::founding::Backup;
 use crate::{Region, recovery};
 use anyhow::{Context, Result, ensure};
 use breakwater_backup_contract::Item;
@@ -46,11 +47,25 @@ impl Restore {
 }
 
 impl SourceOptions {
+    pub fn open(&self, target: &str) -> Result<(Backup, Source)> {
+        let key = self.key.as_ref().context("--key is missing")?;
+        let location = Location::parse(target, &self.s3)?;
+        let mut source = Source::open(&location, key, self.backup.as_deref())?;
+        self.skip.iter().try_for_each(|item| source.skip(item))?;
+        Ok((
+            Backup {
+                location,
+                key: std::path::absolute(key)?,
+                name: source.id.time.clone(),
+                skipped: self.skip.clone(),
+            },
+            source,
+        ))
+    }
+
     pub fn begin(&self, target: &str, start: &Start, is_copy: bool, args: &RegionArgs) -> Result<Restoring> {
         ensure!(!args.docker, "a backup can be restored only as a region of processes");
-        let key = self.key.as_ref().context("--key is missing")?;
-        let mut source = Source::open(&Location::parse(target, &self.s3)?, key, self.backup.as_deref())?;
-        self.skip.iter().try_for_each(|item| source.skip(item))?;
+        let (_, source) = self.open(target)?;
         let request =
             Request { name: &args.name, options: &start.options, is_copy, open: &|settings| args.open(settings) };
         Restoring::begin(source, &request, &|line| start.report(line))

@@ -16,6 +16,9 @@ pub struct Upgrade {
     /// Continue an upgrade that is blocked by a Raft group, database or cache that doesn't recover.
     #[arg(long)]
     ignore_current_problems: bool,
+    /// On several machines, where this command restarts nothing: activate the newest format. No rollback is possible afterwards.
+    #[arg(long)]
+    finalize: bool,
 }
 
 impl Upgrade {
@@ -26,6 +29,9 @@ impl Upgrade {
              at a time, the edge first"
         );
         let region = args.existing()?;
+        if let Some(remote) = &region.remote {
+            return super::region::hosts::upgrade(remote, self.finalize);
+        }
         // First, because the previous controller would start hosts with the previous programs.
         if let Err(error) = faults::controller_process::start(&region) {
             say(&format!("  the console's buttons and FIS can't act on hosts: {error:#}"));

@@ -2,7 +2,7 @@
 
 use super::ledger::Ledger;
 use super::now_unix_ms;
-use crate::{Host, Region, Status, pages};
+use crate::{Host, Region, Status};
 use anyhow::{Result, ensure};
 use breakwater_faults_contract::api::{ApiFault, LIST_PATH};
 use breakwater_faults_contract::hosts::FaultKind;
@@ -20,7 +20,7 @@ fn front_doors(region: &Region) -> impl Iterator<Item = &Host> {
 }
 
 fn applied_by(region: &Region, host: &Host) -> Option<Vec<ApiFault>> {
-    let response = pages::admin_within(&host.socket(&region.root, host.kind), LIST_PATH, "", LIST_TIMEOUT).ok()?;
+    let response = region.post_action(host, LIST_PATH, "", LIST_TIMEOUT).ok()?;
     serde_json::from_str(&response).ok()
 }
 

@@ -4,7 +4,7 @@
 
 use super::ledger::{self, Ledger};
 use super::{controller_process, orders, reconcile};
-use crate::{Host, Region, pages};
+use crate::{Host, Region};
 use anyhow::Result;
 use breakwater_faults_contract::hosts::{FaultState, Order, POLL_PATH, Poll, PollResponse, Report};
 use breakwater_types::NodeKind;
@@ -33,9 +33,9 @@ struct ControlNode<'a> {
 
 impl ControlNode<'_> {
     fn call(&self, poll: &Poll) -> Result<PollResponse> {
-        let (socket, body) = (self.host.socket(&self.region.root, self.host.kind), serde_json::to_string(poll)?);
+        let body = serde_json::to_string(poll)?;
         let response =
-            pages::admin_within(&socket, POLL_PATH, &body, Duration::from_millis(poll.wait_ms) + CALL_TIMEOUT)?;
+            self.region.post_action(self.host, POLL_PATH, &body, Duration::from_millis(poll.wait_ms) + CALL_TIMEOUT)?;
         *self.responded_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         Ok(serde_json::from_str(&response)?)
     }

@@ -208,6 +208,11 @@ fn node_faults(region: &Region, ledger: &Ledger, host: &Host) -> NodeFaults {
 
 /// Brings each host's file of faults up to date with the ledger.
 pub fn write_node_faults(region: &Region) -> Result<()> {
+    if let Some(remote) = &region.remote {
+        let ledger = Ledger::load(region);
+        let hosts = Vec::from_iter(&region.hosts);
+        return region.each(&hosts, |host| remote.set_node_faults(&host.name, node_faults(region, &ledger, host)));
+    }
     let write_all = |ledger: &mut Ledger| -> Result<Vec<&Host>> {
         let mut changed = Vec::new();
         for host in &region.hosts {

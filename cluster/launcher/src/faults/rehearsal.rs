@@ -2,7 +2,7 @@
 
 use super::CHAOS;
 use super::ledger::Ledger;
-use crate::{Host, Region, Status, pages};
+use crate::{Host, Region, Status};
 use anyhow::{Result, ensure};
 use breakwater_faults_contract::hosts::FaultKind;
 use breakwater_rehearsal::{Behaviours, LIST_PATH, Rehearsal};
@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// None if the node doesn't respond, or has no part in the mode.
 fn applied_by(region: &Region, host: &Host) -> Option<Vec<Rehearsal>> {
-    let response = pages::admin_within(&host.socket(&region.root, host.kind), LIST_PATH, "", LIST_TIMEOUT).ok()?;
+    let response = region.post_action(host, LIST_PATH, "", LIST_TIMEOUT).ok()?;
     serde_json::from_str(&response).ok()
 }
 

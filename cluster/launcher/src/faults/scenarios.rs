@@ -1,7 +1,7 @@
 //! Starts, lists and ends scenarios. An API outage is a fault of the [`api`], and the others are impairments.
 
 use super::{CHAOS, api, now_unix_ms};
-use crate::{Host, Region, Status, pages};
+use crate::{Host, Region, Status};
 use anyhow::Result;
 use breakwater_faults_contract::api::ApiFault;
 use breakwater_faults_contract::impairments::ImpairmentRecord;
@@ -59,7 +59,7 @@ pub fn end(region: &Region, id: Option<&str>) -> Result<Vec<ImpairmentRecord>> {
 pub fn list(region: &Region, status: &Status) -> Vec<String> {
     let is_well = |host: &&Host| status.hosts.iter().any(|other| other.name == host.name.as_str() && other.is_well());
     let listed_by = |host: &Host| -> Option<Vec<ImpairmentRecord>> {
-        let response = pages::admin_within(&host.socket(&region.root, host.kind), LIST_PATH, "", LIST_TIMEOUT).ok()?;
+        let response = region.post_action(host, LIST_PATH, "", LIST_TIMEOUT).ok()?;
         serde_json::from_str(&response).ok()
     };
     let mut controls = region.hosts.iter().filter(|host| host.kind == NodeKind::Control).filter(is_well);

@@ -8,7 +8,7 @@ use breakwater_build::boxed;
 use breakwater_identity::{CertificateMetrics, Credentials, Joining, PeerIdentity};
 use breakwater_meta::bootstrap::{control_is_older, wait_for_first_format};
 use breakwater_meta::records::{self, NodeRecord};
-use breakwater_meta::{MetaClient, Op, Txn, formats};
+use breakwater_meta::{Compare, MetaClient, Op, Txn, formats};
 use breakwater_net::Listener;
 use breakwater_node::{Common, Named, Pages};
 use breakwater_transport::Transport;
@@ -103,10 +103,21 @@ impl JoiningNode {
     pub async fn announce(&self) -> Result<()> {
         let rpc = SocketAddr::new(self.common.address, self.common.rpc_port);
         let (name, zone) = (self.common.name.clone(), self.common.zone.clone());
-        let record = NodeRecord { name, kind: self.kind, zone, rpc, raft_id: 0 };
-        let value = records::to_stored(&record).map_err(anyhow::Error::msg)?;
-        let txn = Txn { success: vec![Op::put(records::node_key(&self.common.name), value)], ..Txn::default() };
-        self.meta.txn(txn, Instant::now() + START_TIMEOUT).await?;
-        Ok(())
+        let mut record = NodeRecord { name, kind: self.kind, zone, rpc, raft_id: 0, is_draining: false };
+        let key = records::node_key(&self.common.name);
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            // A restart doesn't end a drain.
+            let stored = self.meta.get(&key, deadline).await?;
+            record.is_draining = stored
+                .iter()
+                .flat_map(|entry| records::from_stored::<NodeRecord>(&entry.value))
+                .any(|it| it.is_draining);
+            let compares = stored.iter().map(|entry| Compare::ModRevision(key.clone(), entry.mod_revision)).collect();
+            let success = vec![Op::put(key.clone(), records::to_stored(&record).map_err(anyhow::Error::msg)?)];
+            if self.meta.txn(Txn { compares, success, failure: Vec::new() }, deadline).await?.succeeded {
+                return Ok(());
+            }
+        }
     }
 }

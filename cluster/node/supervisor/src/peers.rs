@@ -30,9 +30,7 @@ impl Peers {
     }
 
     pub fn of_kind(&self, kind: NodeKind) -> Vec<NodeRecord> {
-        let all = self.nodes.scan_prefix(NODES);
-        let nodes = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-        nodes.filter(|node| node.kind == kind).collect()
+        NodeRecord::of_kind(&self.nodes, kind)
     }
 
     pub fn address(&self, node: &NodeName) -> Option<IpAddr> {

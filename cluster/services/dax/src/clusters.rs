@@ -4,13 +4,13 @@ use crate::events::cluster_event;
 use crate::parameter_groups::{DEFAULT_GROUP, ttls_ms};
 use crate::prelude::*;
 use breakwater_aws::{Arn, ConditionKeys};
+use breakwater_dax_contract::NODES_MAX;
 use breakwater_dax_contract::{self as dax, number_key};
 use breakwater_meta::prefix_end;
 use breakwater_resources::{RequestTags, ResourceKind, Tag, zones};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const NODES_MAX: usize = 11;
 /// A describe call for a single cluster that is being created waits this long for it to become available.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(6);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(200);

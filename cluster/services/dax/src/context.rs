@@ -98,9 +98,10 @@ impl Context {
             .iter()
             .enumerate()
             .map(|(n, host)| {
+                let endpoint = self.hosts.endpoint(cluster, n);
                 json!({
                     "NodeId": node_id(&config.name, n),
-                    "Endpoint": {"Address": self.hosts.address(host).map(|address| address.to_string()), "Port": cluster.port()},
+                    "Endpoint": {"Address": endpoint.map(|at| at.ip()), "Port": endpoint.map_or(cluster.port(), |at| at.port())},
                     "NodeCreateTime": seconds(config.created_unix_ms),
                     "AvailabilityZone": self.hosts.zone_of(host).map(zone_name),
                     "NodeStatus": statuses[n],

@@ -33,8 +33,7 @@ impl EndpointSource for Context {
                     .await?;
             let discovery =
                 SocketAddr::new(self.endpoint.0.parse().map_err(AwsError::internal)?, self.endpoint.1 + server.number);
-            let nodes =
-                server.nodes.iter().filter_map(|host| Some(SocketAddr::new(self.hosts.address(host)?, server.port())));
+            let nodes = (0..server.nodes.len()).filter_map(|index| self.hosts.endpoint(&server, index));
             let addresses = nodes.chain([discovery]).collect();
             Ok(Some(ServerEndpoint {
                 arn: CLUSTER.arn(&scope, &config.name).to_string(),

@@ -4,7 +4,7 @@ use crate::health::Health;
 use crate::prelude::{AwsError, invalid};
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, NodeRequest};
 use breakwater_meta::Mirror;
-use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_meta::records::{NodeRecord, from_message, from_stored, to_stored};
 use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_transport::{Kind, Transport};
@@ -14,7 +14,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -31,6 +31,8 @@ pub struct Hosts {
     pub nodes: Arc<Mirror>,
     /// A mirror of [`CLUSTERS`].
     pub clusters: Arc<Mirror>,
+    /// The endpoint of the first cluster's first node, if clients reach nodes through the edges.
+    published: Option<SocketAddrV4>,
     /// The result of the last background poll.
     pub running: Mutex<RunningNodes>,
     pub(crate) health: Mutex<Health>,
@@ -39,9 +41,15 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    pub fn new(region: Region, transport: Arc<Transport>, nodes: Arc<Mirror>, clusters: Arc<Mirror>) -> Self {
+    pub fn new(
+        region: Region,
+        transport: Arc<Transport>,
+        nodes: Arc<Mirror>,
+        clusters: Arc<Mirror>,
+        published: Option<SocketAddrV4>,
+    ) -> Self {
         let (running, health, responding) = Default::default();
-        Hosts { region, transport, nodes, clusters, running, health, responding }
+        Hosts { region, transport, nodes, clusters, published, running, health, responding }
     }
 
     pub fn records(&self) -> Vec<ClusterRecord> {
@@ -49,13 +57,17 @@ impl Hosts {
     }
 
     fn dax_nodes(&self) -> Vec<NodeRecord> {
-        let all = self.nodes.scan_prefix(NODES);
-        let nodes = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-        nodes.filter(|node| node.kind == NodeKind::Dax).collect()
+        NodeRecord::of_kind(&self.nodes, NodeKind::Dax)
     }
 
     pub fn address(&self, host: &NodeName) -> Option<IpAddr> {
         self.dax_nodes().into_iter().find(|node| node.name == *host).map(|node| node.rpc.ip())
+    }
+
+    /// Where clients reach the cluster's node with this index.
+    pub fn endpoint(&self, cluster: &ClusterRecord, index: usize) -> Option<SocketAddr> {
+        let direct = || Some(SocketAddr::new(self.address(cluster.nodes.get(index)?)?, cluster.port()));
+        self.published.map(|first| cluster.published(first, index)).or_else(direct)
     }
 
     pub fn zone_of(&self, host: &NodeName) -> Option<Zone> {
@@ -100,10 +112,21 @@ impl Hosts {
     ) -> Result<Vec<NodeName>, AwsError> {
         self.poll().await;
         let mut free: Vec<NodeRecord> =
-            self.dax_nodes().into_iter().filter(|node| !excluded.contains(&node.name)).collect();
+            self.dax_nodes().into_iter().filter(|node| !node.is_draining && !excluded.contains(&node.name)).collect();
         // Responding hosts come first, because a node on any other would start only when its host recovers.
         let responding = self.responding.lock().clone();
-        free.sort_by_key(|node| !responding.contains(&node.name));
+        let clusters = self.records();
+        let load = |node: &NodeRecord| clusters.iter().filter(|cluster| cluster.nodes.contains(&node.name)).count();
+        let all = self.dax_nodes();
+        // The hosts of a zone are used in the order of their load, and each zone gets one node before any gets two.
+        let rank_in_zone = |node: &NodeRecord| {
+            let precedes =
+                |other: &NodeRecord| !other.is_draining && (load(other), &other.name) < (load(node), &node.name);
+            all.iter()
+                .filter(|other| other.zone == node.zone && (excluded.contains(&other.name) || precedes(other)))
+                .count()
+        };
+        free.sort_by_cached_key(|node| (!responding.contains(&node.name), rank_in_zone(node)));
         let mut chosen: Vec<NodeName> = Vec::new();
         for zone in requested {
             let own_name = zones::own_name(&self.region, zone);
@@ -138,6 +161,15 @@ impl Hosts {
             json!({"port": first_port + cluster.number, "to": to, "generation": 1, "cluster": cluster.name, "node": node,
                    "account": scope_of(&cluster.owner).map(|scope| scope.account)})
         };
-        self.records().into_iter().map(route).collect()
+        let clusters = self.records();
+        let nodes =
+            clusters.iter().flat_map(|cluster| cluster.nodes.iter().enumerate().map(move |node| (cluster, node)));
+        let of_nodes = nodes.filter_map(|(cluster, (index, host))| {
+            let at = cluster.published(self.published?, index);
+            // Without a route the edge refuses connections, and clients turn to another node at once.
+            let address = self.address(host).filter(|_| running.get(&cluster.id).is_some_and(|hosts| hosts.contains(host)))?;
+            Some(json!({"at": at.ip(), "port": at.port(), "to": SocketAddr::new(address, cluster.port()), "generation": 1}))
+        });
+        clusters.iter().cloned().map(route).chain(of_nodes).collect()
     }
 }

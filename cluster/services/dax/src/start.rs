@@ -7,13 +7,18 @@ use breakwater_resources::Platform;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// `first_endpoint` is where clients reach the first cluster.
-pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
+/// `first_endpoint` is where clients reach the first cluster, and `first_node` where edges publish its first node.
+pub fn start(
+    platform: &Platform,
+    first_endpoint: SocketAddr,
+    first_node: Option<std::net::SocketAddrV4>,
+) -> Arc<Context> {
     let hosts = Arc::new(Hosts::new(
         platform.region.clone(),
         platform.transport.clone(),
         platform.nodes.clone(),
         platform.mirror(CLUSTERS),
+        first_node,
     ));
     let endpoint = (first_endpoint.ip().to_string(), first_endpoint.port());
     let context = Arc::new(Context {

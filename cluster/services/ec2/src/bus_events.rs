@@ -41,6 +41,7 @@ fn of_instance(store: &Store<'_>, (before, now): Changed<Instance>) -> Option<Bu
 fn of_volume(store: &Store<'_>, (before, now): Changed<Volume>) -> Option<BusEvent> {
     let before = before?;
     let (action, result, cause) = match (&before.state, now.as_ref().map(|volume| &volume.state)) {
+        (_, Some(_)) if before.moving_from.is_some() => return None,
         (VolumeState::Creating, Some(VolumeState::Ready)) => ("createVolume", "available", ""),
         (VolumeState::Creating, Some(VolumeState::Failed(cause))) => ("createVolume", "failed", cause.as_str()),
         (_, None) => ("deleteVolume", "deleted", ""),

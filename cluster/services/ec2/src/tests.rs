@@ -79,6 +79,7 @@ impl Fixture {
             zone: "az-a".parse().ok(),
             rpc: ([127, 0, 0, 1], 1).into(),
             raft_id: 1,
+            is_draining: false,
         };
         let report = HostReport { memory_mib, vcpus: 16, problem: None };
         let success = vec![
@@ -275,6 +276,7 @@ fn root_volume(instance: &Instance) -> Volume {
         attached_unix_ms: 0,
     };
     Volume {
+        moving_from: None,
         id: instance.id.replace("i-", "vol-"),
         account: instance.account.clone(),
         host: instance.host.clone(),
@@ -286,5 +288,46 @@ fn root_volume(instance: &Instance) -> Volume {
         encryption: None,
         attachment: Some(attachment),
         created_unix_ms: 0,
+    }
+}
+
+#[tokio::test]
+async fn a_move_that_ends_early_leaves_the_volume_on_its_previous_host() {
+    const ID: &str = "vol-0123456789abcdef0";
+    const INSTANCE: &str = "i-00000000000000001";
+    let fixture = Fixture::start().await;
+    fixture.store_instances(1).await;
+    let (account, deadline) = (&fixture.node.scope.account, Instant::now() + Duration::from_secs(60));
+    for (state, follows) in [(InstanceState::Running, false), (InstanceState::Pending, true)] {
+        let cancelled = fixture.ctx.transact(account, deadline, |store| {
+            let instance = Instance { state, ..store.get(INSTANCE)? };
+            store.put(&instance)?;
+            store.put(&Volume {
+                id: ID.to_owned(),
+                account: account.clone(),
+                host: instance.host,
+                zone: instance.zone,
+                size_gib: 1,
+                actual_gib: 1,
+                state: VolumeState::Creating,
+                source: VolumeSource::Empty,
+                encryption: None,
+                attachment: Some(Attachment {
+                    id: "attachment".to_owned(),
+                    instance_id: instance.id,
+                    device: "/dev/sdf".to_owned(),
+                    state: AttachmentState::Attaching,
+                    delete_on_termination: false,
+                    attached_unix_ms: 0,
+                }),
+                created_unix_ms: 0,
+                moving_from: "previous".parse().ok(),
+            })?;
+            crate::volumes::cancel_move(store, ID)?;
+            Ok((store.get::<Volume>(ID)?, store.get::<Instance>(INSTANCE)?))
+        });
+        let (volume, instance) = cancelled.await.unwrap();
+        assert_eq!((volume.host.as_str(), volume.state, volume.moving_from), ("previous", VolumeState::Ready, None));
+        assert_eq!((volume.attachment.is_some(), instance.host == volume.host), (follows, follows));
     }
 }

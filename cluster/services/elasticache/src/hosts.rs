@@ -157,7 +157,8 @@ impl Hosts {
         existing: &[Member],
         others: &[Member],
     ) -> Result<(Vec<Member>, String), AwsError> {
-        let responses = self.poll().await;
+        let mut responses = self.poll().await;
+        self.nodes().iter().filter(|node| node.is_draining).for_each(|node| drop(responses.remove(&node.name)));
         let version_on = |host: &HostReport| {
             host.engines.iter().find(|(installed, _)| *installed == engine).map(|(_, installed)| installed.clone())
         };

@@ -4,7 +4,7 @@ use crate::records::{Balancer, TargetGroup, is_classic, short_id};
 use breakwater_balancer_contract::targets::{HEALTH_GROUP, HealthRequest, Target, TargetReport};
 use breakwater_compute_contract::instances::HOSTS;
 use breakwater_compute_contract::{Failure, Response, View};
-use breakwater_meta::records::{NodeRecord, from_message, from_stored, node_key, to_stored};
+use breakwater_meta::records::{NodeRecord, from_message, to_stored};
 use breakwater_resources::Platform;
 use breakwater_transport::Kind;
 use breakwater_types::NodeName;
@@ -55,9 +55,10 @@ impl Nodes {
 
     /// The compute hosts in the zones of a load balancer.
     fn hosts(&self, balancer: &Balancer) -> Vec<NodeName> {
+        let zonal = NodeRecord::zonal_hosts(&self.platform.nodes);
         let host = |key: &[u8]| {
             let name: NodeName = std::str::from_utf8(key.strip_prefix(HOSTS)?).ok()?.parse().ok()?;
-            let node: NodeRecord = from_stored(&self.platform.nodes.get(&node_key(&name))?.value).ok()?;
+            let node = zonal.iter().find(|node| node.name == name)?.clone();
             node.zone.filter(|zone| balancer.subnets.iter().any(|(own, _)| own == zone))?;
             self.platform.transport.set_address(&name, node.rpc);
             Some(name)

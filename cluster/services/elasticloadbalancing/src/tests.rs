@@ -44,6 +44,7 @@ impl Fixture {
             zone: "az-a".parse().ok(),
             rpc: ([127, 0, 0, 1], 0).into(),
             raft_id: 0,
+            is_draining: false,
         };
         node.put(node_key(&host.name), to_stored(&host).unwrap()).await.unwrap();
         node.sync(&platform.nodes).await.unwrap();

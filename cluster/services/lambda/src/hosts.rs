@@ -11,7 +11,7 @@ use breakwater_lambda_contract::{
     Completion, Invocation, NodeRequest, Outcome, Readiness, Response, START_TIMEOUT, Setup,
 };
 use breakwater_meta::Mirror;
-use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_meta::records::{NodeRecord, from_message, to_stored};
 use breakwater_resources::account_cleanup::{AccountCleanup, Purge};
 use breakwater_resources::{Platform, TaskError};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
@@ -78,10 +78,7 @@ impl Hosts {
     }
 
     fn all(&self) -> impl Iterator<Item = NodeRecord> {
-        let nodes = self.nodes.scan_prefix(NODES).into_iter();
-        nodes
-            .filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok())
-            .filter(|node| node.kind == NodeKind::Compute)
+        NodeRecord::of_kind(&self.nodes, NodeKind::Compute).into_iter()
     }
 
     /// A function in a VPC runs only in the zones of its subnets.
@@ -89,7 +86,12 @@ impl Hosts {
         let has_subnet = |node: &NodeRecord| {
             version.vpc.as_ref().is_none_or(|vpc| node.zone.as_ref().is_some_and(|zone| vpc.zones.contains(zone)))
         };
-        self.all().filter(has_subnet).map(|node| node.name).collect()
+        let hosts = if version.vpc.is_some() {
+            NodeRecord::zonal_hosts(&self.nodes)
+        } else {
+            self.all().filter(|node| !node.is_draining).collect()
+        };
+        hosts.into_iter().filter(has_subnet).map(|node| node.name).collect()
     }
 
     fn ranked(&self, key: &str, version: &Version) -> Vec<NodeName> {

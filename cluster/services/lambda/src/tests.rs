@@ -83,8 +83,14 @@ impl Region {
         let host = Arc::new(Host(Mutex::new(readiness)));
         platform.transport.register(Kind::Functions, &[NodeKind::Control], host.clone());
         let name = platform.transport.name().clone();
-        let record =
-            NodeRecord { name, kind: NodeKind::Compute, zone: None, rpc: ([127, 0, 0, 1], 0).into(), raft_id: 9 };
+        let record = NodeRecord {
+            name,
+            kind: NodeKind::Compute,
+            zone: None,
+            rpc: ([127, 0, 0, 1], 0).into(),
+            raft_id: 9,
+            is_draining: false,
+        };
         node.put(node_key(&record.name), to_stored(&record).unwrap()).await.unwrap();
         node.sync(&platform.nodes).await.unwrap();
         Region { node, ctx, host }

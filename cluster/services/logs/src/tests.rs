@@ -33,8 +33,14 @@ impl Region {
         // Blobs are placed only on nodes that have a record.
         let name = platform.transport.name().clone();
         let key = node_key(&name);
-        let holder =
-            NodeRecord { name, kind: NodeKind::Control, zone: None, rpc: ([127, 0, 0, 1], 0).into(), raft_id: 1 };
+        let holder = NodeRecord {
+            name,
+            kind: NodeKind::Control,
+            zone: None,
+            rpc: ([127, 0, 0, 1], 0).into(),
+            raft_id: 1,
+            is_draining: false,
+        };
         node.put(key.clone(), to_stored(&holder).unwrap()).await.unwrap();
         platform.nodes.until(Instant::now() + Duration::from_secs(60), || platform.nodes.get(&key)).await.unwrap();
         let kms_nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None);

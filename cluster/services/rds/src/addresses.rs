@@ -53,7 +53,7 @@ impl Addresses {
     }
 
     /// Whether the edge can listen on this port of the databases' own addresses. A server of the machine that listens on
-    /// all addresses prevents that. Only a region on one machine has such addresses.
+    /// all addresses prevents that. On several machines, this node's own stands in for the edges'.
     fn is_port_free(&self, port: u16) -> bool {
         // The address is random, so that concurrent probes don't conflict.
         let [a, b, c] = rand::random::<[u8; 3]>();

@@ -2,7 +2,7 @@
 
 use crate::addresses::Addresses;
 use breakwater_meta::Mirror;
-use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
+use breakwater_meta::records::{NodeRecord, from_message, from_stored, to_stored};
 use breakwater_outages::Endpoints;
 use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
@@ -33,6 +33,7 @@ pub struct Hosts {
 pub struct Host {
     pub node: NodeName,
     pub zone: Option<Zone>,
+    pub is_draining: bool,
     pub reports: Vec<Report>,
     /// The installed versions of PostgreSQL.
     pub versions: Vec<String>,
@@ -40,9 +41,7 @@ pub struct Host {
 
 impl Hosts {
     fn sql_nodes(&self) -> Vec<NodeRecord> {
-        let all = self.nodes.scan_prefix(NODES);
-        let nodes = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-        nodes.filter(|node| node.kind == NodeKind::Sql).collect()
+        NodeRecord::of_kind(&self.nodes, NodeKind::Sql)
     }
 
     pub fn zone_of(&self, node: &NodeName) -> Option<Zone> {
@@ -76,7 +75,7 @@ impl Hosts {
     async fn poll(&self, node: NodeRecord) -> Option<Host> {
         let response = self.call(&node.name, &NodeRequest::Reports, POLL_TIMEOUT).await;
         let Ok(NodeResponse::Reports { reports, versions }) = response else { return None };
-        Some(Host { node: node.name, zone: node.zone, reports, versions })
+        Some(Host { node: node.name, zone: node.zone, is_draining: node.is_draining, reports, versions })
     }
 
     /// Polls all hosts, and returns those that respond.

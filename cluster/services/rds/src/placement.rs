@@ -58,7 +58,7 @@ impl Hosts {
     }
 
     async fn candidates(&self) -> Vec<Candidate> {
-        let hosts = self.reachable().await.into_iter();
+        let hosts = self.reachable().await.into_iter().filter(|host| !host.is_draining);
         join_all(hosts.map(|host| self.candidate(host))).await.into_iter().flatten().collect()
     }
 

@@ -287,6 +287,7 @@ async fn add_zone(fixture: &Fixture) {
         zone: Some("az-a".parse().unwrap()),
         rpc: ([127, 0, 0, 1], 1).into(),
         raft_id: 1,
+        is_draining: false,
     };
     let key = breakwater_meta::records::node_key(&node.name);
     fixture.node.put(key, breakwater_meta::records::to_stored(&node).unwrap()).await.unwrap();

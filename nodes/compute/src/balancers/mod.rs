@@ -91,6 +91,7 @@ pub async fn recover(host: &Arc<Host>) -> Result<()> {
 pub async fn run(host: Arc<Host>) -> Result<()> {
     let mut changed = host.view.mirror.changed();
     let mut rehearsals = host.rehearsals.changed();
+    let mut nodes = host.peers.nodes.changed();
     let mut recovered = std::mem::take(&mut *host.balancers.recovered.lock());
     let (mut tasks, mut senders) = (JoinSet::new(), BTreeMap::new());
     loop {
@@ -112,6 +113,7 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
         tokio::select! {
             result = changed.changed() => result?,
             result = rehearsals.changed() => result?,
+            result = nodes.changed() => result?,
             Some(id) = tasks.join_next() => drop(senders.remove(&id?)),
         }
     }
@@ -122,7 +124,12 @@ pub fn status(host: &Host) -> HostStatus {
     let unavailable = has_nodes.then(process::program).and_then(Result::err).map(|error| error.to_string());
     let serving = host.balancers.serving.lock();
     let nodes = serving.values().map(|node| (node.balancer_id.clone(), node.sockets.clone())).collect();
-    HostStatus { nodes, is_cut: breakwater_net::cuts().is_cut(), unavailable }
+    HostStatus {
+        nodes,
+        is_cut: breakwater_net::cuts().is_cut(),
+        unavailable,
+        public: crate::network::ingress::addresses(),
+    }
 }
 
 pub fn report_health(host: &Host, request: &HealthRequest) -> Response {

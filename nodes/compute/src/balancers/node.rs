@@ -263,7 +263,7 @@ impl Node {
         let settings = &self.host.settings;
         let (address, user) = (settings.common.address, self.host.sandbox.first_instance_id() + USER_OFFSET);
         // The region's AWS endpoint is at the edge.
-        let edge = (!address.is_loopback()).then(|| settings.network.api.ip());
+        let edge = (!address.is_loopback() && network::ingress::port().is_none()).then(|| settings.network.api.ip());
         let environment = Environment { user, edge, has_rehearsed: self.kernel.has_rehearsed };
         let rendered = config::render(&self.plan, environment, &Servers::new());
         let versions = certificates::version_comments(&self.directory, &self.plan.balancer);
@@ -368,7 +368,10 @@ impl Node {
         let serving = Serving {
             account: self.plan.balancer.account.clone(),
             balancer_id: self.plan.balancer.id.clone(),
-            sockets: NodeSockets { directory: self.directory.clone(), port: current.edge_port },
+            sockets: NodeSockets {
+                directory: self.directory.clone(),
+                port: current.edge_port.or_else(network::ingress::port),
+            },
             targets,
             plan: self.plan.clone(),
             runtime: current.process.runtime.clone(),

@@ -6,6 +6,7 @@ use breakwater_balancer_contract::balancers::{Action, LoadBalancer};
 use breakwater_balancer_contract::routes::read_interfaces;
 use breakwater_balancer_contract::targets::{Target, TargetGroup, TargetKind};
 use breakwater_compute_contract::networks::Subnet;
+use breakwater_meta::records::NodeRecord;
 use breakwater_types::Zone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -29,6 +30,12 @@ pub fn target_address(target: &Target) -> SocketAddrV4 {
 /// Returns the plans by the id of the node's interface.
 pub fn read(host: &Host) -> BTreeMap<String, Arc<NodePlan>> {
     let Some(zone) = &host.settings.common.zone else { return BTreeMap::new() };
+    if NodeRecord::zonal_hosts(&host.peers.nodes)
+        .iter()
+        .any(|it| it.zone.as_ref() == Some(zone) && it.name != host.name)
+    {
+        return BTreeMap::new();
+    }
     let plans = host.view.all::<LoadBalancer>().into_iter().filter_map(|balancer| read_node(host, zone, balancer));
     plans.map(|plan| (plan.interface_id.clone(), Arc::new(plan))).collect()
 }

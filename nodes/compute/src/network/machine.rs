@@ -27,6 +27,10 @@ pub async fn is_external(host: &Host, address: Ipv4Addr) -> io::Result<bool> {
         IpAddr::V4(node) => Some(Ipv4Net::from(node)),
         IpAddr::V6(_) => None,
     }));
+    if let (Some(_), IpAddr::V4(api)) = (super::ingress::port(), host.settings.network.api.ip()) {
+        // The endpoint range. Going around through an edge would bypass security groups.
+        internal.extend(Ipv4Net::new(api, 16));
+    }
     Ok(is_routable(address, &internal) && !is_own_address(address)?)
 }
 

@@ -22,6 +22,7 @@ mod faults;
 mod flow_logs;
 mod functions;
 mod guest;
+pub mod ingress;
 mod listening;
 mod losses;
 mod machine;
@@ -49,6 +50,7 @@ pub use tunnel::fuzz_packets;
 use crate::host::{Host, RunningInstance};
 use crate::sandbox::find_program;
 use anyhow::{Context, Result, anyhow};
+use breakwater_meta::records::NodeRecord;
 use breakwater_node::Source;
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
@@ -116,6 +118,7 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
         reconcile_routers(&host),
         machine::reconcile_public_addresses(&host),
         losses::run(&host),
+        ingress::run(&host),
         flow_logs::report(&host)
     )
     .map(drop)
@@ -140,8 +143,14 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
         owners.extend(gateways.borrow_and_update().values().filter(is_current).cloned().map(Owner::Functions));
         let hosts = host.peers.of_kind(NodeKind::Compute);
         let faults = FaultSources::read(host, &hosts, &lost_instances.boots);
-        let (plan, mut results) =
-            HostPlan::read(&host.view, &owners, &hosts, &faults, &host.rehearsals, host.clock.unix_ms());
+        let (plan, mut results) = HostPlan::read(
+            &host.view,
+            &owners,
+            &NodeRecord::zonal_hosts(&host.peers.nodes),
+            &faults,
+            &host.rehearsals,
+            host.clock.unix_ms(),
+        );
         let plan = Arc::new(plan);
         host.network.plan.send_replace(plan.clone());
         losses::update(host);

@@ -202,7 +202,7 @@ impl HostPlan {
         disruptions.map(|disruption| disruption.ends_unix_ms).chain(faults).chain(self.retires_unix_ms).min()
     }
 
-    /// `hosts` are the compute-nodes. Also returns an error for each owner that lacks a record, by the name of its link.
+    /// `hosts` are the zonal hosts. Also returns an error for each owner that lacks a record, by the name of its link.
     pub fn read(
         view: &View,
         owners: &[Owner],

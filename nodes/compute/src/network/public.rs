@@ -2,14 +2,14 @@
 
 use super::commands::Namespace;
 use super::exposure::{Exposed, Exposure, Mode, Role};
-use super::listening;
 use super::router::RouterHandle;
 use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset_outside, with_timeout};
+use super::{ingress, listening};
 use breakwater_compute_contract::firewall::Ports;
-use breakwater_net::Listener;
+use breakwater_net::{Listener, Stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -74,6 +74,11 @@ struct Listeners {
     failed: BTreeSet<SocketAddrV4>,
 }
 
+enum Inlet {
+    Socket(Exposed<Listener>),
+    Edges(tokio::sync::mpsc::Receiver<(Stream, SocketAddr)>),
+}
+
 struct OpenListener {
     machine_port: u16,
     _task: JoinSet<()>,
@@ -115,8 +120,12 @@ impl Listeners {
     }
 
     async fn listen(&mut self, address: SocketAddrV4, machine_port: u16) -> io::Result<()> {
-        let listener = Listener::bind((*address.ip(), machine_port).into()).await?;
-        let listener = self.exposure.add(listener, Role::Listener(*address.ip()));
+        let listener = if ingress::port().is_some() {
+            Inlet::Edges(ingress::listen(address))
+        } else {
+            let listener = Listener::bind((*address.ip(), machine_port).into()).await?;
+            Inlet::Socket(self.exposure.add(listener, Role::Listener(*address.ip())))
+        };
         tracing::info!(%address, machine_port, "listening at a public address");
         let mut task = JoinSet::new();
         task.spawn(accept(self.router.clone(), self.private_address, address, listener));
@@ -125,14 +134,13 @@ impl Listeners {
     }
 }
 
-async fn accept(
-    router: Arc<RouterHandle>,
-    private_address: Ipv4Addr,
-    public: SocketAddrV4,
-    listener: Exposed<Listener>,
-) {
+async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: SocketAddrV4, mut listener: Inlet) {
     loop {
-        let Ok((outside, source)) = listener.socket().accept().await else {
+        let accepted = match &mut listener {
+            Inlet::Socket(listener) => listener.socket().accept().await.ok(),
+            Inlet::Edges(connections) => connections.recv().await,
+        };
+        let Some((outside, source)) = accepted else {
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };

@@ -16,6 +16,7 @@ mod image_file;
 mod loop_device;
 mod mount_options;
 mod mounting;
+pub mod moves;
 pub mod pauses;
 mod reconcile;
 pub mod region_backup;

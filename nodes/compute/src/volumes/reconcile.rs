@@ -11,6 +11,7 @@ use breakwater_compute_contract::volumes::{
     Attachment, AttachmentState, Volume, VolumeEvent, VolumeRequest, VolumeState,
 };
 use breakwater_compute_contract::{ControlRequest, Failure, Resource, prefix};
+use breakwater_meta::records::from_stored;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,14 +89,16 @@ async fn recover(host: &Arc<Host>, store: &Store) -> BTreeSet<String> {
     stored.into_iter().chain(names_in(&store.devices())).collect()
 }
 
-/// It also finds a record that can't be decoded.
+/// It also finds a record that can't be decoded, but not that of a volume that has moved away.
 fn has_record(host: &Host, id: &str) -> bool {
     let suffix = format!("/{id}");
-    host.view.mirror.scan_prefix(&prefix(Volume::KIND, None)).iter().any(|entry| entry.key.ends_with(suffix.as_bytes()))
+    let has_left = |volume: Volume| volume.host != host.name && volume.moving_from.as_ref() != Some(&host.name);
+    let entries = host.view.mirror.scan_prefix(&prefix(Volume::KIND, None));
+    entries.iter().any(|entry| entry.key.ends_with(suffix.as_bytes()) && !from_stored(&entry.value).is_ok_and(has_left))
 }
 
 /// An instance keeps its root volume until it stops, whatever the records say.
-fn is_running_root(host: &Host, device: Option<&Device>) -> bool {
+pub fn is_running_root(host: &Host, device: Option<&Device>) -> bool {
     device.is_some_and(|device| device.is_root && device.is_instance_running(host))
 }
 
@@ -170,6 +173,9 @@ async fn act(host: &Arc<Host>, volume: &Volume) -> Result<Outcome> {
     match next_action(host, store, volume) {
         None => Ok(Outcome::Done),
         Some(Action::Create) => {
+            if let Some(source) = &volume.moving_from {
+                return super::moves::pull(host, volume, source).await.map(Outcome::Report);
+            }
             let created = store.create(host, volume).await;
             encryption::lock_if_unused(host, &volume.id).await?;
             match created {
@@ -266,6 +272,10 @@ async fn delete(host: &Host, store: &Store, id: &str) -> Result<bool> {
 async fn remove_orphan(host: Arc<Host>, id: String) -> bool {
     let removed = async {
         let _lock = lock(&host, &id).await;
+        // It may have moved back meanwhile.
+        if has_record(&host, &id) {
+            return Ok(false);
+        }
         delete(&host, Store::open(&host).await?, &id).await
     };
     match removed.await {

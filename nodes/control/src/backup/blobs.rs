@@ -73,6 +73,17 @@ fn next_chunk(input: &mut impl BufRead) -> Result<Option<Chunk>> {
     Ok(Some(Chunk { id, sha256, data: data.into() }))
 }
 
+/// Blob-nodes start only once the control store has been restored.
+async fn import_chunk(blobs: &Blobs, chunk: Chunk) -> Result<()> {
+    let deadline = Instant::now() + READ_TIMEOUT;
+    loop {
+        match blobs.import(Chunk { data: chunk.data.clone(), ..chunk }).await {
+            Err(_) if Instant::now() < deadline && blobs.problems().is_empty() => tokio::time::sleep(RETRY_DELAY).await,
+            result => return result.map_err(Error::msg),
+        }
+    }
+}
+
 /// Does nothing unless a restore has ordered it.
 pub async fn import(blobs: Arc<Blobs>, restore: Restore) -> Result<()> {
     if restore.get(&Item::Blobs)?.is_none() {
@@ -81,7 +92,7 @@ pub async fn import(blobs: Arc<Blobs>, restore: Restore) -> Result<()> {
     let import = move || {
         let mut input = restore.open(&Item::Blobs)?;
         let chunks = stream::iter(std::iter::from_fn(|| next_chunk(&mut input).transpose()));
-        let imports = chunks.map(async |chunk| blobs.import(chunk?).await.map_err(Error::msg));
+        let imports = chunks.map(async |chunk| import_chunk(&blobs, chunk?).await);
         Handle::current().block_on(imports.buffer_unordered(IMPORTS_MAX).try_collect::<()>())?;
         anyhow::Ok(restore.complete(&Item::Blobs)?)
     };

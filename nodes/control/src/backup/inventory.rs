@@ -8,6 +8,7 @@ use breakwater_compute_contract::networks::NetworkInterface;
 use breakwater_compute_contract::volumes::{Volume, VolumeState};
 use breakwater_compute_contract::{Resource as _, prefix};
 use breakwater_consensus::Image;
+use breakwater_control_hosts::describe;
 use breakwater_dynamodb::tables::{self, NEXT_GROUP, Role, TableRecord, TableStatus};
 use breakwater_meta::image::scan;
 use breakwater_meta::records::from_stored;
@@ -37,7 +38,11 @@ pub fn read(image: &Image) -> Result<Inventory> {
     let databases: Vec<DatabaseRecord> = records(image, breakwater_sql_contract::PREFIX)?;
     let external = databases.iter().filter(|it| !it.is_deleted && it.source.is_some() && it.external_source.is_some());
     let caches = records(image, CACHES)?.into_iter().filter_map(cache);
-    let volumes = records(image, &prefix(Volume::KIND, None))?.into_iter().filter_map(volume);
+    let volumes: Vec<Volume> = records(image, &prefix(Volume::KIND, None))?;
+    if let Some(moving) = volumes.iter().find(|it| it.state == VolumeState::Creating && it.moving_from.is_some()) {
+        anyhow::bail!("the volume {} is moving to another host: try again afterwards", moving.id);
+    }
+    let volumes = volumes.into_iter().filter_map(volume);
     let interfaces: Vec<NetworkInterface> = records(image, &prefix(NetworkInterface::KIND, None))?;
     Ok(Inventory {
         format: records(image, b"cluster/format/active")?.pop().unwrap_or(formats::OLDEST),
@@ -62,14 +67,6 @@ fn table(record: &TableRecord) -> Option<Table> {
             .collect(),
         has_feeds: !record.global_indexes.is_empty() || record.stream().is_some() || record.recovery.is_some(),
     })
-}
-
-/// `owner` is a key such as `aws/ACCOUNT/REGION/rds/db/NAME`.
-fn describe(kind: &str, owner: &[u8]) -> String {
-    match String::from_utf8_lossy(owner).split('/').collect::<Vec<_>>()[..] {
-        [_, account, .., name] => format!("{kind} {name} ({account})"),
-        _ => kind.to_owned(),
-    }
 }
 
 fn database(record: DatabaseRecord) -> Option<Resource> {

@@ -42,6 +42,7 @@ async fn register(common: &Common, meta: &MetaClient, raft_id: u64) -> Result<()
         zone: common.zone.clone(),
         rpc: SocketAddr::new(common.address, common.rpc_port),
         raft_id,
+        is_draining: false,
     };
     formats::declare(meta, &common.name, Instant::now() + START_TIMEOUT).await?;
     let value = records::to_stored(&record).map_err(anyhow::Error::msg)?;

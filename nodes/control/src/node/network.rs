@@ -4,6 +4,7 @@ use crate::database_certificates::DatabaseCertificates;
 use crate::join::MetaLedger;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
+use breakwater_dax_contract as dax;
 use breakwater_identity::{AliasCertificate, Ca, Credentials, JoinService, Joining, PeerIdentity, load_ca};
 use breakwater_meta::MetaClient;
 use breakwater_net::Listener;
@@ -42,6 +43,9 @@ impl Network {
         let caches = settings.caches.own_addresses().map(|address| address.to_string());
         let databases = settings.databases.own_addresses().map(|address| address.to_string());
         let mut names: Vec<String> = settings.front_names.iter().cloned().chain(caches).chain(databases).collect();
+        if let Some(first) = settings.dax_nodes {
+            names.extend((0..dax::NODES_MAX).map(|index| dax::node_address(*first.ip(), index).to_string()));
+        }
         // Instances reach the front door at this address.
         names.push(breakwater_compute_contract::networks::API_ADDRESS.to_string());
         names.extend(breakwater_names_contract::certificate_names(&common.region));

@@ -15,6 +15,7 @@ use breakwater_aws::Call;
 use breakwater_aws::audit::{DataCall, Pending};
 use breakwater_backup_contract::Restore;
 use breakwater_consensus::Group;
+use breakwater_control_hosts::FaultGate;
 use breakwater_dynamodb as dynamodb;
 use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_meta::Mirror;
@@ -82,7 +83,7 @@ impl Base {
             control_nodes: settings.control_nodes(),
             blobs,
             secret_keys: identities.iam.keys.clone(),
-            authorizer: identities.fence.clone(),
+            authorizer: FaultGate::around(identities.fence.clone(), settings.faults_allowed, settings.is_joined()),
             recorder: spool.clone(),
             tasks,
             gateway: gateway.clone(),

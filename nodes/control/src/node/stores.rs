@@ -163,7 +163,10 @@ impl Stores {
     /// Starts the other replicas, and what maintains them: membership, the storage format and the limits of size.
     pub fn maintain(&self, settings: &Settings, meta: &MetaClient, nodes: &Arc<Mirror>, tasks: &Tasks) {
         let Stores { groups, meta_group, audit, series, founders, .. } = self;
-        tasks.spawn(RaiseFormat(meta.clone()));
+        // On several machines the operator finalizes an upgrade, which can be rolled back until then.
+        if !settings.is_joined() {
+            tasks.spawn(RaiseFormat(meta.clone()));
+        }
         let controls = Vec::from_iter(founders.values().cloned());
         tokio::spawn(members::follow(meta_group.clone(), controls.clone(), nodes.clone()));
         let run = |id, first_format, start: StartGroup| {

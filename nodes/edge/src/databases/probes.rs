@@ -17,16 +17,16 @@ pub struct Round {
 
 /// Only hosts for which a connection waits are probed, once per poll.
 pub struct Probes {
-    /// The port of the status pages, which is the same on all hosts.
-    status_port: u16,
+    /// A host is alive if a status page responds at any of them.
+    status_ports: BTreeSet<u16>,
     requested: Mutex<BTreeSet<IpAddr>>,
     latest: watch::Sender<Round>,
 }
 
 impl Probes {
-    pub fn new(status_port: u16) -> Probes {
+    pub fn new(status_ports: BTreeSet<u16>) -> Probes {
         let latest = watch::Sender::new(Round { started: Instant::now(), alive: BTreeSet::new() });
-        Probes { status_port, requested: Mutex::default(), latest }
+        Probes { status_ports, requested: Mutex::default(), latest }
     }
 
     /// Returns once the host has responded to a new probe, and the routes have been polled again.
@@ -50,12 +50,13 @@ impl Probes {
         if hosts.is_empty() {
             return None;
         }
-        let probe = |host: IpAddr| async move {
-            let page = status_page::fetch(SocketAddr::new(host, self.status_port), "/status?host");
+        let probe = |(host, port): (IpAddr, u16)| async move {
+            let page = status_page::fetch(SocketAddr::new(host, port), "/status?host");
             let page = tokio::time::timeout(ATTEMPT_TIMEOUT, page).await.ok()?.ok()?;
             (page["cut"] != true).then_some(host)
         };
-        Some(Round { started, alive: join_all(hosts.into_iter().map(probe)).await.into_iter().flatten().collect() })
+        let pages = Vec::from_iter(hosts.iter().flat_map(|host| self.status_ports.iter().map(|port| (*host, *port))));
+        Some(Round { started, alive: join_all(pages.into_iter().map(probe)).await.into_iter().flatten().collect() })
     }
 
     /// Called after the routes of the same poll have been applied. Without current routes, the round confirms nothing.

@@ -32,7 +32,7 @@ async fn connected() -> Connected {
     let rehearsal = Some(RouteFaults { withholds_close: true, ..RouteFaults::default() });
     let route = watch::Sender::new(Route { to: server.local_addr().ok(), rehearsal, ..Route::default() });
     let connections = Arc::new(Semaphore::new(1));
-    let probes = Arc::new(Probes::new(status_page.local_addr().unwrap().port()));
+    let probes = Arc::new(Probes::new([status_page.local_addr().unwrap().port()].into()));
     let endpoint =
         Endpoint { address, route: route.subscribe(), connections: connections.clone(), probes: probes.clone() };
     tokio::spawn(endpoint.serve());

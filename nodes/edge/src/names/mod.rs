@@ -7,10 +7,12 @@ mod addresses;
 mod dns;
 mod hosts;
 mod node_loss;
+mod public_addresses;
 mod public_zones;
 mod silent_addresses;
 
 pub use dns::DnsServer;
+pub use public_addresses::PublicAddresses;
 pub use public_zones::{ZonesOffer, follow_zones};
 
 use breakwater_balancer_contract::routes::{NodeSockets, Route, RouteTarget, Routes};
@@ -61,7 +63,7 @@ pub fn update_routes(current: &mut Routes, pages: &[Option<Value>]) -> bool {
 }
 
 pub struct Names {
-    /// The port of the status pages, which is the same on all hosts.
+    /// The port of the status pages, which is the same on all compute hosts.
     pub status_port: u16,
     /// This node's own address, if it must add the names to the interface that has it.
     pub interface_address: Option<IpAddr>,
@@ -69,6 +71,8 @@ pub struct Names {
     pub open_max: usize,
     /// Gets the table of real names once their addresses are listened at.
     pub table: watch::Sender<Option<Table>>,
+    /// None where compute-nodes listen at public addresses themselves.
+    pub public: Option<Arc<PublicAddresses>>,
 }
 
 struct OpenListener {
@@ -84,6 +88,7 @@ struct Forwarder {
     machine_port: u16,
     target: watch::Receiver<RouteTarget>,
     hosts: Arc<Hosts>,
+    public: Option<Arc<PublicAddresses>>,
 }
 
 impl Names {
@@ -149,6 +154,7 @@ impl Names {
                             machine_port,
                             target: sender.subscribe(),
                             hosts: hosts.clone(),
+                            public: self.public.clone(),
                         };
                         task.spawn(Arc::new(forwarder).accept(listener, connections.clone()));
                         open.insert(*address, OpenListener { target: sender, machine_port, task });
@@ -225,7 +231,6 @@ impl Forwarder {
 
     async fn forward(&self, client: Stream, source: SocketAddrV4, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
-        let header = breakwater_net::proxy::header(source.into(), self.address.into());
         while Instant::now() < deadline {
             let target = self.target.borrow().clone();
             let (id, hosts, sources) = match target {
@@ -235,6 +240,7 @@ impl Forwarder {
             if !sources.iter().any(|block| block.contains(source.ip())) {
                 return Err(ErrorKind::PermissionDenied.into());
             }
+            let header = breakwater_signed_proxy::header(source.into(), self.address.into(), &id);
             for (host, sockets) in self.hosts.order(&id, &hosts) {
                 let Ok(Ok(node)) = timeout(ATTEMPT_TIMEOUT, connect_to_node(host.address, &sockets, &header)).await
                 else {
@@ -250,6 +256,9 @@ impl Forwarder {
 
     /// The instance's host enforces its security groups. On the machine, it sees the client's own address.
     async fn forward_to_instance(&self, mut client: Stream, source: Ipv4Addr, to: Ipv4Addr) -> io::Result<()> {
+        if let Some(public) = &self.public {
+            return public.forward(client, SocketAddrV4::new(to, self.address.port())).await;
+        }
         // The machine refuses the same ports at both addresses, so both have the same fallback.
         let (from, to) = (source.is_loopback().then_some(source.into()), SocketAddr::from((to, self.machine_port)));
         let mut server = timeout(CONNECT_TIMEOUT, breakwater_net::connect_from(from, to)).await??;

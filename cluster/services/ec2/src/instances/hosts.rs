@@ -7,6 +7,7 @@ use crate::store::Store;
 use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_compute_contract::instances::{HOSTS, HostReport, Instance, InstanceQuery, InstanceState};
+use breakwater_compute_contract::volumes::Volume;
 use breakwater_compute_contract::{Failure, NodeRequest, Response};
 use breakwater_meta::Txn;
 use breakwater_meta::records::{NodeRecord, from_stored, node_key};
@@ -44,6 +45,7 @@ pub async fn probe(ctx: &Context, hosts: BTreeSet<NodeName>) -> BTreeMap<NodeNam
 pub struct Host {
     pub name: NodeName,
     pub zone: Zone,
+    pub is_draining: bool,
     report: HostReport,
     used_memory_mib: u64,
     used_vcpus: u32,
@@ -59,7 +61,14 @@ fn reported(ctx: &Context) -> Vec<Host> {
     let host = |key: &[u8], value: &[u8]| {
         let name: NodeName = std::str::from_utf8(key.strip_prefix(HOSTS)?).ok()?.parse().ok()?;
         let node: NodeRecord = from_stored(&ctx.platform.nodes.get(&node_key(&name))?.value).ok()?;
-        Some(Host { name, zone: node.zone?, report: from_stored(value).ok()?, used_memory_mib: 0, used_vcpus: 0 })
+        Some(Host {
+            name,
+            zone: node.zone?,
+            is_draining: node.is_draining,
+            report: from_stored(value).ok()?,
+            used_memory_mib: 0,
+            used_vcpus: 0,
+        })
     };
     ctx.view.mirror.scan_prefix(HOSTS).iter().filter_map(|entry| host(&entry.key, &entry.value)).collect()
 }
@@ -91,10 +100,20 @@ fn usable(mut hosts: Vec<Host>) -> Result<Vec<Host>, AwsError> {
     }
 }
 
-/// The zone's compute host, for a new volume. Fails with the reason if the zone has none that works.
+/// The zone's compute host with the least storage in use, for a new volume.
+/// Fails with the reason if the zone has none that works.
 pub fn host_in(store: &Store<'_>, zone: &Zone) -> Result<NodeName, AwsError> {
     let hosts = reported(store.context()).into_iter().filter(|host| host.zone == *zone).collect();
-    Ok(usable(hosts)?.swap_remove(0).name)
+    let mut hosts = usable(hosts)?;
+    if hosts.len() > 1 {
+        let volumes = store.all_in_region::<Volume>()?;
+        let used_gib = |host: &Host| {
+            volumes.iter().filter(|it| it.host == host.name).map(|it| u64::from(it.size_gib)).sum::<u64>()
+        };
+        let transport = &store.context().platform.transport;
+        hosts.sort_by_cached_key(|host| (host.is_draining, !transport.is_connected(&host.name), used_gib(host)));
+    }
+    Ok(hosts.swap_remove(0).name)
 }
 
 /// The hosts that a request may use, and their load.
@@ -135,7 +154,7 @@ impl Capacity {
         }
         let has_room = |host: &Host| host.fits(size, (host.used_memory_mib, host.used_vcpus));
         let hosts = self.0.iter_mut().filter(|host| reachable.contains_key(&host.name) && has_room(host));
-        let host = hosts.min_by_key(|host| host.used_memory_mib).ok_or_else(|| {
+        let host = hosts.min_by_key(|host| (host.is_draining, host.used_memory_mib)).ok_or_else(|| {
             no_capacity(format!(
                 "We currently do not have sufficient {name} capacity in the Availability Zone you requested."
             ))
@@ -154,6 +173,7 @@ mod tests {
         Host {
             name: format!("compute-{letter}").parse().unwrap(),
             zone: format!("az-{letter}").parse().unwrap(),
+            is_draining: false,
             report: HostReport { memory_mib: 2_048, vcpus: 16, problem: problem.map(str::to_owned) },
             used_memory_mib: 0,
             used_vcpus: 0,

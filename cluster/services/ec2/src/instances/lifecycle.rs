@@ -39,6 +39,10 @@ fn shut_down(
 
 pub fn stop(store: &mut Store<'_>, instance: &mut Instance, is_forced: bool) -> Result<(), AwsError> {
     keep_stopped(store, instance)?;
+    if super::draining::is_moving(instance) {
+        instance.reason = reason("Client.UserInitiatedShutdown", "User initiated shutdown");
+        store.put(instance)?;
+    }
     let id = &instance.id;
     match instance.state {
         InstanceState::Stopped => Ok(()),

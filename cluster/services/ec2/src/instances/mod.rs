@@ -5,6 +5,7 @@ mod attributes;
 mod credits;
 mod delays;
 mod describe;
+mod draining;
 mod from_template;
 mod hosts;
 pub(crate) mod impairments;
@@ -77,6 +78,7 @@ pub const OPERATIONS: Operations = &[
 /// Spawns the module's tasks.
 pub fn start(ctx: &Arc<Context>) {
     ctx.platform.tasks.spawn(tasks::FinishAbandonedStops(ctx.clone()));
+    ctx.platform.tasks.spawn(draining::DrainHosts(ctx.clone()));
     ctx.platform.tasks.spawn(tasks::ExpireTerminated(ctx.clone()));
     ctx.platform.tasks.spawn(impairments::FollowPowerInterruptions::new(ctx));
     let mirror = ctx.platform.mirror(breakwater_rehearsal::PREFIX.as_bytes());

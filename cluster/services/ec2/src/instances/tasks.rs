@@ -16,8 +16,8 @@ pub const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 const TERMINATED_RETENTION_MS: i64 = 3_600_000;
 
-/// Completes the stops and terminations on hosts that are unreachable. An instance never moves to another host, so it
-/// can't run twice; a host that was only cut off kills it when it reads the record.
+/// Completes the stops and terminations on hosts that are unreachable. An instance moves only with volumes that its host
+/// has closed, so it can't run twice; a host that was only cut off kills it when it reads the record.
 pub struct FinishAbandonedStops(pub Arc<Context>);
 
 impl Task for FinishAbandonedStops {

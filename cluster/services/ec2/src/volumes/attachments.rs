@@ -65,6 +65,7 @@ pub(super) fn new_attachment(
 /// Removes the attachment of a volume that its instance no longer uses.
 pub(super) fn complete_detachment(store: &mut Store<'_>, mut volume: Volume) -> Result<(), AwsError> {
     volume.attachment = None;
+    super::moves::revert(&mut volume);
     store.put(&volume)?;
     root_replacement::on_detached(store, volume)
 }
@@ -138,12 +139,13 @@ impl Ec2Operation for AttachVolume {
                 InstanceState::Stopped => AttachmentState::Attached,
                 _ => return Err(incorrect_state(format!("Instance '{instance_id}' is not 'running'."))),
             };
-            if volume.host != instance.host {
+            if volume.zone != instance.zone {
                 let message =
                     format!("The volume '{id}' is not in the same availability zone as instance '{instance_id}'");
                 return Err(AwsError::client("InvalidVolume.ZoneMismatch", message));
             }
             check_device(store, &instance, device)?;
+            super::move_to(store, &mut volume, &instance.host)?;
             // A stopped instance boots from a volume under either name of its root disk.
             let is_root = disk_letters(device) == disk_letters(&instance.root_device);
             let device = if is_root { &instance.root_device } else { device };
@@ -205,7 +207,7 @@ impl Ec2Operation for DetachVolume {
             let is_forced = request.force || attachment.state == AttachmentState::Detaching { is_forced: true };
             attachment.state = AttachmentState::Detaching { is_forced };
             let response = describe::attachment(id, attachment);
-            match is_stopped || skips_host {
+            match is_stopped || skips_host || volume.moving_from.is_some() {
                 true => complete_detachment(store, volume)?,
                 false => store.put(&volume)?,
             }

@@ -134,6 +134,7 @@ pub(super) fn create(
         size_gib: plan.size_gib,
         actual_gib: 0,
         state: VolumeState::Creating,
+        moving_from: None,
         source: plan.source.clone(),
         encryption: plan.encryption.clone(),
         attachment: None,

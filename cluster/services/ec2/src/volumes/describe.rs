@@ -20,9 +20,9 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) fn state_name(volume: &Volume, details: &VolumeDetails) -> &'static str {
     match volume.state {
         _ if details.is_deletion_deferred => "deleting",
-        VolumeState::Creating => "creating",
-        VolumeState::Ready if volume.attachment.is_some() => "in-use",
-        VolumeState::Ready => "available",
+        VolumeState::Creating if volume.moving_from.is_none() => "creating",
+        VolumeState::Creating | VolumeState::Ready if volume.attachment.is_some() => "in-use",
+        VolumeState::Creating | VolumeState::Ready => "available",
         VolumeState::Failed(_) => "error",
         VolumeState::Deleting => "deleting",
     }

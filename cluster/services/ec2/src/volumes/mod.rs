@@ -6,6 +6,7 @@ mod deletion;
 mod describe;
 pub mod encryption;
 mod modifications;
+mod moves;
 mod performance;
 mod reports;
 mod root_replacement;
@@ -15,6 +16,7 @@ pub use attachments::{disk_letters, on_instance_state};
 pub use creation::{DEFAULT_TYPE, EbsMapping, VolumePlan, create_attached, plan, would_encrypt};
 pub use deletion::resume_deletion;
 pub use describe::volume as describe_volume;
+pub use moves::{cancel_move, check_movable, move_to};
 pub use reports::on_request;
 
 use crate::Operations;
@@ -104,6 +106,9 @@ pub fn mapping_of(store: &Store<'_>, volume: &Volume) -> Result<EbsMapping, AwsE
 /// Fails unless the volume is `available` or `in-use`.
 pub fn check_usable(store: &Store<'_>, volume: &Volume) -> Result<(), AwsError> {
     match describe::state_name(volume, &store.get(&volume.id)?) {
+        "available" | "in-use" if volume.moving_from.is_some() => {
+            Err(incorrect_state(format!("Volume '{}' is moving to another host.", volume.id)))
+        }
         "available" | "in-use" => Ok(()),
         state => Err(incorrect_state(format!("Volume '{}' is in the '{state}' state.", volume.id))),
     }

@@ -42,6 +42,7 @@ fn apply(store: &mut Store<'_>, mut volume: Volume, event: &VolumeEvent) -> Resu
     match (event, &volume.state) {
         (VolumeEvent::Ready { size_gib }, VolumeState::Creating) => {
             (volume.state, volume.actual_gib) = (VolumeState::Ready, *size_gib);
+            volume.moving_from = None;
             store.put(&volume)?;
             root_replacement::on_created(store, volume)
         }
@@ -55,6 +56,8 @@ fn apply(store: &mut Store<'_>, mut volume: Volume, event: &VolumeEvent) -> Resu
         }
         (VolumeEvent::Failed(reason), VolumeState::Creating | VolumeState::Ready) => {
             volume.state = VolumeState::Failed(truncated(reason));
+            // A move fails only if its source has lost the image.
+            volume.moving_from = None;
             store.put(&volume)?;
             root_replacement::on_created(store, volume)
         }

@@ -50,6 +50,7 @@ fn is_force_detaching(volume: &Volume) -> bool {
 fn waits_for_host(volume: &Volume) -> bool {
     volume.state == VolumeState::Deleting
         || (volume.state == VolumeState::Creating && volume.attachment.is_none())
+        || volume.moving_from.is_some()
         || is_force_detaching(volume)
 }
 
@@ -61,6 +62,9 @@ fn abandon_volume(store: &mut Store<'_>, id: &str) -> Result<(), AwsError> {
     if volume.state == VolumeState::Deleting {
         deletion::remove_records(store, id);
         return Ok(());
+    }
+    if volume.moving_from.is_some() {
+        return super::cancel_move(store, id);
     }
     volume.state = VolumeState::Failed(REASON.to_owned());
     store.put(&volume)?;

@@ -150,6 +150,12 @@ impl Context {
                 self.check_encryption_support(&standby).await?;
             }
             database.nodes.extend(standby);
+        } else if database
+            .nodes
+            .iter()
+            .all(|node| self.hosts.zone_of(node) == self.hosts.zone_of(&database.group.primary))
+        {
+            return Err(AwsError::client("InvalidDBInstanceState", "The instance is moving to another host."));
         }
         Ok(())
     }

@@ -161,7 +161,7 @@ async fn a_version_whose_rule_is_removed_leaves_the_backlog_and_never_expires() 
 /// Chunks are placed only on nodes that have a record.
 async fn register_holder(node: &TestNode) {
     let (name, rpc) = ("control-node-a1".parse().unwrap(), ([127, 0, 0, 1], 0).into());
-    let holder = NodeRecord { name, kind: NodeKind::Control, zone: None, rpc, raft_id: 1 };
+    let holder = NodeRecord { name, kind: NodeKind::Control, zone: None, rpc, raft_id: 1, is_draining: false };
     let key = node_key(&holder.name);
     node.put(key.clone(), to_stored(&holder).unwrap()).await.unwrap();
     let (nodes, deadline) = (&node.platform.nodes, Instant::now() + Duration::from_secs(60));

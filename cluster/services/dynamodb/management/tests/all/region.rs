@@ -76,7 +76,11 @@ async fn member(
     let raft_id = raft_id_of(&name, 1);
     let groups =
         Groups::open(raft_id, transport.clone(), log, Arc::new(MemoryEngine::new(1)), &[kind], Default::default());
-    Ok(Member { transport, groups, record: NodeRecord { name, kind, zone: Some(zone), rpc, raft_id } })
+    Ok(Member {
+        transport,
+        groups,
+        record: NodeRecord { name, kind, zone: Some(zone), rpc, raft_id, is_draining: false },
+    })
 }
 
 fn newest() -> Arc<Formats> {
