@@ -167,6 +167,8 @@ where
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
         let is_tracked = self.is_started();
+        // A stop can take seconds. While a primary counts as running, its standby would be dropped instead of promoted.
+        self.report(|report| report.is_running = false);
         self.stop().await;
         if !is_tracked {
             // A server that is running a restore isn't tracked.
