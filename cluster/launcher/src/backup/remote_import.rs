@@ -3,6 +3,7 @@
 use super::Source;
 use super::progress::{Progress, Report};
 use crate::remote::Remote;
+use crate::waiting::retry;
 use crate::{Host, Region};
 use anyhow::{Result, ensure};
 use breakwater_backup_contract::{Item, Pending, serve_connection};
@@ -30,12 +31,13 @@ pub fn run(region: &Region, remote: &Remote, source: &Source, timeout: Duration,
     let progress = &Progress::new(report, "sent", None);
     let serve = |host: &Host| {
         let name = &host.name;
-        let mut connections_left = order(remote, source, name)?.len() + RETRIES_MAX;
+        let pending = || retry(timeout, || order(remote, source, name));
+        let mut connections_left = pending()?.len() + RETRIES_MAX;
         let mut advanced = (0, Instant::now());
         let mut reported_at = Instant::now();
         std::thread::scope(|scope| {
-            while let Some(Pending { item, .. }) = order(remote, source, name)?.first() {
-                if let Some(stream) = remote.accept_import(name)? {
+            while let Some(Pending { item, .. }) = pending()?.first() {
+                if let Some(stream) = retry(timeout, || remote.accept_import(name))? {
                     ensure!(connections_left > 0, "{name} fails to restore {item}: its log has the reason");
                     connections_left -= 1;
                     stream.set_read_timeout(Some(timeout))?;

@@ -50,8 +50,8 @@ fn restore(args: &RegionArgs, remote: &Remote, source: &Source, timeout: Duratio
     // An unsealed kms-node isn't ready before the control store has been restored.
     let has_key =
         |host| region.ask(host, "/unseal", "{}").is_err_and(|error| error.to_string().contains("isn't sealed"));
-    let is_unsealed = region.hosts.iter().filter(|host| host.kind == NodeKind::Kms).any(has_key);
-    if source.manifest.description.keys.needs_shares() && !is_unsealed {
+    let is_unsealed = || region.hosts.iter().filter(|host| host.kind == NodeKind::Kms).any(has_key);
+    if source.manifest.description.keys.needs_shares() && !is_unsealed() {
         kms::unseal_when_waiting(&region)?;
     }
     step("sending each host its data");
