@@ -13,17 +13,17 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Each is a function of `step`, except for `share`.
 PARTS = """format lints dependencies units clients console terraform observability javascript manual histories databases broken
     slow-link redis-suite postgresql-versions released upgrade plugin bugs rehearsed example package checkout article image
-    containers share""".split()
+    containers machines share""".split()
 # They run while the code compiles, and their failure ends the run.
 CHECKS = ("format", "lints", "dependencies")
 LONG_PARTS = ("terraform", "broken", "slow-link", "redis-suite", "rehearsed", "example", "package", "checkout", "article",
-    "image", "postgresql-versions")
+    "image", "postgresql-versions", "machines")
 DOCKER_PARTS = ("image", "containers")
 # They exit with 3 if they lack Docker or root's rights.
-SKIPPABLE_PARTS = ("example", "package", "checkout", *DOCKER_PARTS)
+SKIPPABLE_PARTS = ("example", "package", "checkout", "machines", *DOCKER_PARTS)
 # The kernel gives all containers together the share of one process, so busy tests would starve their nodes. The story's alarm
 # needs most of a core for its database, and `broken` compiles.
-EXCLUSIVE_PARTS = ("broken", "rehearsed", "example", "package", "checkout", "article", *DOCKER_PARTS)
+EXCLUSIVE_PARTS = ("broken", "rehearsed", "example", "package", "checkout", "article", "machines", *DOCKER_PARTS)
 # The sources of the parts that aren't in tests/PART.
 PART_FOLDERS = {
     "javascript": "tests/clients/javascript",
@@ -64,6 +64,7 @@ CLIENT_GROUPS = {
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
     "permissions": "derived_permissions indirect_permissions tagging custodian",
     "recovery": "region_backup region_recovery",
+    "joined": "joined",
     "region": "",
 }
 

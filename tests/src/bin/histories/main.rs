@@ -17,6 +17,7 @@ use breakwater_launcher::chaos::Action;
 use clap::{Parser, ValueEnum};
 use report::{EXPECTED, Report, Verdict};
 use setting::{Setting, Unsynced};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -61,6 +62,9 @@ struct Args {
     /// external: the table for the registers, which has the string `pk` as its key.
     #[arg(long, required_if_eq("mode", "external"))]
     table: Option<String>,
+    /// external: the endpoint's address of a region on several machines, whose hosts may be replaced meanwhile.
+    #[arg(long, requires = "table")]
+    endpoint: Option<IpAddr>,
     /// Ends at the first seed with a violation.
     #[arg(long)]
     first_violation: bool,
@@ -121,10 +125,20 @@ fn action(text: &str) -> Result<Action, String> {
 }
 
 async fn run(args: Args) -> Result<Report> {
-    let mut setting = Setting::open(&args.region_root)?;
+    let mut setting = tokio::task::block_in_place(|| Setting::open(&args.region_root))?;
     let partitions = setting.partitions();
     let mut report = Report::default();
     let mut ledger = power::Ledger::default();
+    if let (Some(endpoint), Some(table)) = (args.endpoint, &args.table) {
+        setting.doors = vec![SocketAddr::new(endpoint, 8_000), SocketAddr::new(endpoint, 4_566)];
+        let done = external::run_seed(&setting, table, *args.seeds.start(), &args.limits).await;
+        // Such a region has a runtime of its own.
+        tokio::task::block_in_place(|| drop(setting));
+        let done = done?;
+        println!("{}", done.line());
+        report.seeds.push(done);
+        return Ok(report);
+    }
     let lose = args.lose_unsynced.unwrap_or(match args.mode {
         Mode::Leaders | Mode::External => Lose::Never,
         Mode::PowerLoss => Lose::Alternate,
