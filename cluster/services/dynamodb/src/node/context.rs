@@ -225,15 +225,16 @@ async fn forget(context: Weak<Context>) {
     }
 }
 
-/// Tells the transport where nodes are.
+/// Passes the recorded addresses of nodes to the transport. Control nodes keep those of the settings: after a restore
+/// their records are outdated at first, and a node that used them could never read the new ones.
 async fn follow_addresses(transport: Arc<Transport>, nodes: Weak<Mirror>) {
     let Some(mut changed) = nodes.upgrade().map(|n| n.changed()) else { return };
     loop {
         let Some(mirror) = nodes.upgrade() else { return };
         for entry in mirror.scan_prefix(NODES) {
             match from_stored::<NodeRecord>(&entry.value) {
-                Ok(node) if node.name != *transport.name() => transport.set_address(&node.name, node.rpc),
-                Ok(_) => {}
+                Ok(node) if node.kind == NodeKind::Control || node.name == *transport.name() => {}
+                Ok(node) => transport.set_address(&node.name, node.rpc),
                 Err(e) => tracing::error!(error = e, "a node's record can't be read"),
             }
         }

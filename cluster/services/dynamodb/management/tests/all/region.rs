@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub struct Region {
     pub context: Arc<Context>,
     /// The control node's front door, to which data nodes relay imports and exports.
-    control: Arc<Context>,
+    pub control: Arc<Context>,
     scope: Arc<Scope>,
     clock: SharedClock,
     groups: Vec<Arc<Groups>>,
@@ -45,7 +45,7 @@ struct Member {
     record: NodeRecord,
 }
 
-fn patience() -> Instant {
+pub fn patience() -> Instant {
     Instant::now() + PATIENCE
 }
 
