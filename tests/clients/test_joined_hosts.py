@@ -1,5 +1,6 @@
 """Hosts that join with tokens, on loopback addresses. tests/machines runs them under systemd and Kubernetes."""
 
+import time
 
 import joined_refusals
 import pytest
@@ -47,6 +48,15 @@ def test_only_a_valid_token_admits_a_host(region, tmp_path):
         assert token.strip()[-64:] not in host.log.read_text()
     stop(region.hosts.pop(("blob", "c9")))
     assert len(region.listed()) == count and not region.listed("waiting")
+
+
+def test_an_agent_stops_at_any_moment_of_its_start(region):
+    host = region.hosts["blob", "c1"]
+    for delay_ms in range(30):
+        stop(host)
+        host.start()
+        time.sleep(delay_ms / 1000)
+    region.wait_settled(len(region.listed()))
 
 
 def test_forged_headers_and_commands_without_a_certificate_are_refused(region):

@@ -18,6 +18,7 @@ use breakwater_node::{Common, Pages, Source, run, settings};
 use breakwater_types::NodeKind;
 use commands::host::HostCommands;
 use futures::FutureExt;
+use joined::Entered;
 use metadata::Metadata;
 use serde_json::json;
 use service::{Service, ServiceSettings};
@@ -64,7 +65,7 @@ pub fn main() -> ExitCode {
         Some(session::SUBCOMMAND) => session::run(),
         Some(joined::node_label::SUBCOMMAND) => joined::node_label::run(&Vec::from_iter(arguments)),
         Some(joined::SUBCOMMAND) => match joined::enter(arguments) {
-            Ok(Some((agent, settings))) => return run_on_host(settings, Some(agent)),
+            Ok(Some((entered, settings))) => return run_on_host(settings, Some(entered)),
             other => other.map(drop),
         },
         _ => return settings("host-agent", read).map_or_else(|code| code, |settings| run_on_host(settings, None)),
@@ -78,8 +79,12 @@ pub fn main() -> ExitCode {
     )
 }
 
-fn run_on_host((common, service, metadata, kind, commands): Settings, joined: Option<joined::Host>) -> ExitCode {
+fn run_on_host((common, service, metadata, kind, commands): Settings, mut entered: Option<Entered>) -> ExitCode {
     run("host-agent", &common.clone(), |shutdown| async move {
+        if entered.as_mut().is_some_and(Entered::was_terminated) {
+            return Ok(());
+        }
+        let joined = entered.map(|entered| entered.host);
         let pages = Pages::new(json!({"name": common.name, "kind": "agent", "zone": common.zone}));
         pages.register(|registry| registry.register_collector(Box::new(host::Host::new(&common.data_dir))));
         tokio::spawn(log_rotation::run(service.log_dir.clone()));

@@ -27,6 +27,7 @@ use breakwater_hosts_contract::Port;
 use breakwater_membership::Presence;
 use breakwater_node::{ConfigError, Pages, Shutdown, Source};
 use breakwater_types::NodeKind;
+use futures::FutureExt;
 use rustix::process::Signal;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
@@ -88,8 +89,21 @@ async fn listen(own: IpAddr, kind: NodeKind) -> Result<TcpListener> {
     TcpListener::bind((listen_address(own), port)).await.with_context(|| format!("failed to listen on port {port}"))
 }
 
+/// A host that belongs to a region, before its agent starts.
+pub struct Entered {
+    pub host: Host,
+    terminate: tokio::signal::unix::Signal,
+}
+
+impl Entered {
+    /// Whether SIGTERM arrived between joining and now. Call this once [`Shutdown`] receives the signal.
+    pub fn was_terminated(&mut self) -> bool {
+        self.terminate.recv().now_or_never().is_some()
+    }
+}
+
 /// Returns once the host belongs to a region, with the agent's settings. None if the process should end instead.
-pub fn enter(arguments: impl Iterator<Item = OsString>) -> Result<Option<(Host, crate::Settings)>> {
+pub fn enter(arguments: impl Iterator<Item = OsString>) -> Result<Option<(Entered, crate::Settings)>> {
     let text = |it: OsString| it.to_string_lossy().into_owned();
     let texts = |(name, value)| (text(name), text(value));
     let mut source = Source::read(arguments.map(text), std::env::vars_os().map(texts));
@@ -102,9 +116,9 @@ pub fn enter(arguments: impl Iterator<Item = OsString>) -> Result<Option<(Host, 
         other => other?,
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // The first process of a container ignores signals for which it has no handler.
+    let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     let host = runtime.block_on(async {
-        // The first process of a container ignores signals for which it has no handler.
-        let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             host = Host::open(own) => host.map(Some),
             _ = terminate.recv() => Ok(None),
@@ -118,7 +132,7 @@ pub fn enter(arguments: impl Iterator<Item = OsString>) -> Result<Option<(Host, 
     source.finish("host-agent")?;
     let (_, service, ..) = &mut settings;
     service.is_joined = true;
-    Ok(Some((host, settings)))
+    Ok(Some((Entered { host, terminate }, settings)))
 }
 
 pub async fn start(host: Host, service: Arc<Service>, pages: Pages, shutdown: Shutdown) -> Result<Arc<Agent>> {
