@@ -127,10 +127,13 @@ class LoopbackRegion(JoinedRegion):
         self.hosts[kind, slot] = LoopbackHost(self, kind, slot, token)
         return self.hosts[kind, slot]
 
-    def found(self, optional_kinds: Sequence[str] = ()) -> None:
+    def add_first_hosts(self, optional_kinds: Sequence[str] = ()) -> None:
         for kind in (*KINDS[:4], *optional_kinds):
             for zone in "abc":
                 self.add(kind, f"{zone}1")
         self.add("edge", "a1")
+
+    def found(self, optional_kinds: Sequence[str] = ()) -> None:
+        self.add_first_hosts(optional_kinds)
         self.init(self.control_hosts())
         self.wait_settled(len(self.hosts))

@@ -6,7 +6,7 @@ import pytest
 from ec2_lab import Lab, long_only
 from joined_region import KINDS, LoopbackRegion, stop
 from own_region import OwnRegion, wait_for
-from region_workload import MySql, Postgres, Redis, Table, folder, losses, quorum_stores, writing
+from region_workload import MySql, Postgres, Redis, Table, folder, losses, quorum_stores, refusal, writing
 
 pytestmark = pytest.mark.no_retry
 
@@ -34,6 +34,24 @@ def test_the_backup_of_a_region_on_one_machine_restores_onto_several(request):
         laptop.down()
         region.found(KINDS[4:8])
         check_restored(region, stores)
+
+
+@long_only
+def test_the_interrupted_restore_of_a_sealed_region_continues_without_shares_once_it_is_unsealed(request):
+    laptop = OwnRegion()
+    request.addfinalizer(laptop.remove)
+    laptop.up()
+    table = Table(laptop)
+    assert table.write_next()
+    output = laptop.run("kms", "seal", "--shares", "2", "--threshold", "2")
+    shares = "".join(f"{line}\n" for line in output.splitlines() if line.startswith("share1-"))
+    with LoopbackRegion(*backup_options(laptop), number=1) as region:
+        laptop.down()
+        region.add_first_hosts(KINDS[4:8])
+        assert "stays sealed" in refusal(region, "region", "init", region.control_hosts())
+        region.run("kms", "unseal", stdin=shares)
+        region.init(region.control_hosts())
+        check_restored(region, [table])
 
 
 @long_only

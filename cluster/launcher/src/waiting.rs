@@ -4,6 +4,7 @@ use crate::hosts::METRICS_PORT;
 use crate::load::{self, Load};
 use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
+use breakwater_membership::Failure;
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -145,12 +146,12 @@ impl Region {
     }
 }
 
-/// Returns the first success, or the last error after the timeout.
+/// Returns the first success, a control host's final refusal, or the last error after the timeout.
 pub fn retry<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + load::stretch(timeout);
     loop {
         match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
+            Err(error) if Instant::now() < deadline && !Failure::is_final(&error) => std::thread::sleep(RETRY_DELAY),
             result => return result,
         }
     }
@@ -171,6 +172,13 @@ fn by_reason(waiting: &[(&Host, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_final_refusal_is_not_retried() {
+        let mut results = [Err(anyhow::anyhow!("unreachable")), Err(Failure::refused("revoked")), Ok(())].into_iter();
+        let error = retry(Duration::from_secs(60), || results.next().unwrap()).unwrap_err();
+        assert_eq!(error.to_string(), "revoked");
+    }
 
     #[test]
     fn a_new_step_or_a_ready_host_is_progress_and_a_crash_loop_is_not() {

@@ -93,7 +93,7 @@ pub struct Candidate {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// Tells a restored region from its original, which has the same CA.
+    /// Distinguishes a restored region from its original, which has the same CA.
     pub epoch: u64,
     pub version: u64,
     pub site: Site,
