@@ -75,10 +75,14 @@ def check_operator_certificates(region: JoinedRegion, host_identity: str) -> Non
     assert "needs an operator's certificate" in refusal(region, *command)
     shutil.rmtree(folder)
 
-    lookup = [{"AttributeKey": "Username", "AttributeValue": "second"}]
-    events = region.client("cloudtrail").lookup_events(LookupAttributes=lookup)
-    outcomes = {(event["EventName"], json.loads(event["CloudTrailEvent"]).get("errorCode")) for event in events["Events"]}
-    assert outcomes == {("CreateToken", None), ("CreateToken", "AccessDenied"), ("RevokeToken", "AccessDenied")}
+    def outcomes() -> set[tuple[str, str | None]]:
+        lookup = [{"AttributeKey": "Username", "AttributeValue": "second"}]
+        events = region.client("cloudtrail").lookup_events(LookupAttributes=lookup)["Events"]
+        return {(event["EventName"], json.loads(event["CloudTrailEvent"]).get("errorCode")) for event in events}
+
+    expected = {("CreateToken", None), ("CreateToken", "AccessDenied"), ("RevokeToken", "AccessDenied")}
+    wait_for("CloudTrail has the events", lambda: len(outcomes()) >= len(expected))
+    assert outcomes() == expected, outcomes()
 
 
 def check_arguments(region: JoinedRegion) -> None:
