@@ -13,6 +13,7 @@ use http::request::Parts;
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::OnceLock;
 
 pub struct Names {
     pub service: &'static str,
@@ -37,7 +38,7 @@ pub struct Described<'a> {
 
 pub struct Mount {
     names: Names,
-    model: Option<&'static Model>,
+    model: OnceLock<Option<&'static Model>>,
     service: BoundService,
     index: HashMap<&'static str, usize>,
     metrics: Vec<OperationMetrics>,
@@ -50,16 +51,11 @@ impl Mount {
         for operation in service.operations.iter().filter(|operation| operation.unsigned) {
             assert!(UNSIGNED.contains(&(service.name, operation.name)), "{} is open to all", operation.name);
         }
-        let model = match service.protocol {
-            Protocol::Model(name) => {
-                let model = breakwater_models::get(name);
-                assert!(model.is_some(), "there is no model of {name}");
-                model
-            }
-            Protocol::AwsJson10 | Protocol::AwsJson11 | Protocol::Query => None,
-        };
+        if let Protocol::Model(name) = service.protocol {
+            assert!(breakwater_models::names().any(|known| known == name), "there is no model of {name}");
+        }
         Mount {
-            model,
+            model: OnceLock::new(),
             body_bytes_max: service.operations.iter().filter_map(|operation| operation.limits.body_bytes_max).max(),
             names: Names {
                 service: service.name,
@@ -77,9 +73,12 @@ impl Mount {
         &self.names
     }
 
-    /// AWS's, where the service is described by it.
+    /// AWS's, where the service is described by it. It is parsed on first use, because all models take 13 MB.
     pub fn model(&self) -> Option<&'static Model> {
-        self.model
+        *self.model.get_or_init(|| match self.names.protocol {
+            Protocol::Model(name) => breakwater_models::get(name),
+            Protocol::AwsJson10 | Protocol::AwsJson11 | Protocol::Query => None,
+        })
     }
 
     /// The operation's place in the list.
@@ -89,14 +88,14 @@ impl Mount {
 
     /// Whether AWS's service has the operation, and this one doesn't.
     pub fn lacks(&self, operation: &str) -> bool {
-        let in_model = self.model.is_some_and(|model| model.operation(operation).is_some());
+        let in_model = self.model().is_some_and(|model| model.operation(operation).is_some());
         self.service.missing.contains(&operation) || in_model && !self.index.contains_key(operation)
     }
 
     /// Returns the limit for a request's body, if it isn't the front door's. A form names its operation only in the body, so
     /// it gets the service's largest limit.
     pub fn body_bytes_max(&self, parts: &Parts) -> Option<usize> {
-        let (largest, model) = self.body_bytes_max.zip(self.model)?;
+        let (largest, model) = self.body_bytes_max.zip(self.model())?;
         let head = Request { parts, body: b"" };
         let named = model.protocol(&head).and_then(|protocol| protocol.operation(model, &head).ok());
         match named.and_then(|operation| self.find(operation.name())) {

@@ -27,11 +27,11 @@ pub struct Mounts {
     /// Services by the prefix of `X-Amz-Target`, or by API version if they use the Query protocol.
     by_prefix: HashMap<&'static str, Arc<Mount>>,
     /// Services that a model describes, by signing name.
-    by_signature: HashMap<&'static str, (Arc<Mount>, &'static Model)>,
+    by_signature: HashMap<&'static str, Arc<Mount>>,
     /// S3 Control, which has S3's signing name.
-    s3_control: Option<(Arc<Mount>, &'static Model)>,
+    s3_control: Option<Arc<Mount>>,
     /// Classic load balancing, which has the signing name of version 2.
-    classic_balancing: Option<(Arc<Mount>, &'static Model)>,
+    classic_balancing: Option<Arc<Mount>>,
     first: Option<&'static str>,
     queries: bool,
     /// The relay to the region's front doors that have more services.
@@ -54,16 +54,14 @@ impl Mounts {
         let names = mount.names();
         self.first.get_or_insert(names.service);
         self.queries |= names.protocol == Protocol::Query;
-        let (service, model) = (names.service, mount.model());
-        let is_first = match model {
-            Some(model) if names.protocol == Protocol::Model("s3control") => {
-                self.s3_control.replace((mount, model)).is_none()
+        let service = names.service;
+        let is_first = match names.protocol {
+            Protocol::Model("s3control") => self.s3_control.replace(mount).is_none(),
+            Protocol::Model("elb") => self.classic_balancing.replace(mount).is_none(),
+            Protocol::Model(_) => self.by_signature.insert(service, mount).is_none(),
+            Protocol::AwsJson10 | Protocol::AwsJson11 | Protocol::Query => {
+                self.by_prefix.insert(prefix, mount).is_none()
             }
-            Some(model) if names.protocol == Protocol::Model("elb") => {
-                self.classic_balancing.replace((mount, model)).is_none()
-            }
-            Some(model) => self.by_signature.insert(service, (mount, model)).is_none(),
-            None => self.by_prefix.insert(prefix, mount).is_none(),
         };
         assert!(is_first, "two services as {service} or {prefix}");
     }
@@ -85,7 +83,7 @@ impl Mounts {
             None if names_bucket(parts) && objects::is_plain(parts) => self.by_signature.get(objects::SERVICE),
             None => None,
         };
-        named.map(|(mount, model)| (mount, *model))
+        named.and_then(|mount| Some((mount, mount.model()?)))
     }
 
     /// Selects between two APIs with one signing name by the `Version` in the request's form.
@@ -98,12 +96,8 @@ impl Mounts {
             model.protocol(request).is_some_and(|protocol| protocol.operation(model, request).is_ok())
         };
         match &self.classic_balancing {
-            Some((classic, model))
-                if classic.names().service == named.0.names().service
-                    && !is_served_by(named.1)
-                    && is_served_by(model) =>
-            {
-                (classic, *model)
+            Some(classic) if classic.names().service == named.0.names().service && !is_served_by(named.1) => {
+                classic.model().filter(|model| is_served_by(model)).map_or(named, |model| (classic, model))
             }
             _ => named,
         }
@@ -155,10 +149,9 @@ impl Mounts {
             "elb" => self.classic_balancing.as_ref(),
             _ => self.by_signature.get(service),
         };
-        let by_signature = modelled.map(|(mount, _)| mount);
         // DynamoDB and DynamoDB Streams have the same signing name.
         let without_model = self.by_prefix.values().filter(|mount| mount.names().service == service);
-        let mut named = by_signature.into_iter().chain(without_model);
+        let mut named = modelled.into_iter().chain(without_model);
         named.find_map(|mount| Some(Target { mount, index: mount.find(operation)?, form: None }))
     }
 
