@@ -5,6 +5,7 @@
 
 mod expiry;
 mod pass;
+mod rest;
 mod status;
 
 pub use expiry::{Expire, Expiring};
@@ -20,6 +21,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pass::Shared;
+use rest::Rest;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(250);
+/// How late a resting task that wakes on a mirror may notice its first record, while other records change.
+const FIRST_RECORD_DELAY_MAX: Duration = Duration::from_millis(250);
 const NEXT_TERM_DELAY: Duration = Duration::from_millis(100);
 /// The delay after the first failed pass. It doubles up to the task's interval, or up to [`RETRY_DELAY_MAX`] if that is
 /// longer.
@@ -65,6 +69,9 @@ pub trait Task: Send + Sync + 'static {
     /// its writes need comparisons.
     const LEADER_ONLY: bool = true;
 
+    /// Key prefixes in the control store. If any are given, the task rests while none of them has a record, except for the
+    /// first pass of a term and for a while after the last record was deleted.
+    const RECORDS: &'static [&'static [u8]] = &[];
     /// What passes remember. It starts as the default in each term, and after a panic or a timeout.
     type State: Default + Send;
 
@@ -146,6 +153,7 @@ impl Tasks {
             timeout: T::TIMEOUT,
             term: T::LEADER_ONLY.then(|| self.term.clone()),
             changes: task.wakes_on().map(Mirror::changed),
+            rest: Rest::new(self.meta.clone(), T::RECORDS),
         };
         tokio::spawn(schedule.run(Box::new((task, T::State::default())), self.register(T::NAME)));
     }
@@ -189,6 +197,16 @@ struct Schedule {
     /// None if the task runs on every node.
     term: Option<watch::Receiver<Option<u64>>>,
     changes: Option<watch::Receiver<u64>>,
+    rest: Rest,
+}
+
+async fn changed<T>(receiver: Option<&mut watch::Receiver<T>>) {
+    if let Some(receiver) = receiver
+        && receiver.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }
 
 impl Schedule {
@@ -214,14 +232,20 @@ impl Schedule {
     async fn run_term(&mut self, term: Option<u64>, task: &mut dyn Runnable, shared: &Arc<Shared>) {
         let mut delay = if term.is_some() { self.interval.min(self.first_delay) } else { Duration::ZERO };
         let mut failures: u32 = 0;
+        let mut may_rest = false;
         loop {
-            self.wait(delay, failures == 0).await;
+            if may_rest && self.rest.is_due().await {
+                self.wait_for_records(delay).await;
+            } else {
+                self.wait(delay, failures == 0).await;
+            }
             if term.is_some() && shared.leadership.0() != term {
                 return;
             }
             let pass = Pass::new(shared.clone());
             let succeeded = self.supervise(task, &pass, shared).await;
             let next_delay = pass.finish(succeeded);
+            may_rest = succeeded;
             failures = if succeeded { 0 } else { failures.saturating_add(1) };
             delay = match failures {
                 0 => next_delay.unwrap_or(self.interval),
@@ -230,16 +254,17 @@ impl Schedule {
         }
     }
 
+    /// Waits for the task's first record, or a change of leadership.
+    async fn wait_for_records(&mut self, delay: Duration) {
+        let check_interval = if self.changes.is_some() { FIRST_RECORD_DELAY_MAX } else { delay };
+        tokio::select! {
+            () = self.rest.wait(check_interval) => {}
+            () = changed(self.term.as_mut()) => {}
+        }
+    }
+
     /// Waits for the delay, a change of leadership, or a change in the task's mirror.
     async fn wait(&mut self, delay: Duration, wakes_on_changes: bool) {
-        async fn changed<T>(receiver: Option<&mut watch::Receiver<T>>) {
-            if let Some(receiver) = receiver
-                && receiver.changed().await.is_ok()
-            {
-                return;
-            }
-            std::future::pending().await
-        }
         tokio::select! {
             () = tokio::time::sleep(idle::aligned(delay)) => {}
             () = changed(self.term.as_mut()) => {}

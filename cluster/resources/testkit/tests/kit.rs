@@ -300,3 +300,36 @@ async fn a_client_retries_server_errors_but_not_denials() -> Result<()> {
     assert_eq!(node.gateway.take_calls().iter().map(|call| call.is_forwarded).collect::<Vec<_>>(), [false, false]);
     Ok(())
 }
+
+struct Resting;
+
+impl Task for Resting {
+    const NAME: &'static str = "notes.resting";
+    const INTERVAL: Duration = Duration::from_millis(5);
+    const RECORDS: &'static [&'static [u8]] = &[b"unused/", b"notes/"];
+    type State = ();
+
+    async fn run_once(&self, _pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_task_rests_until_it_has_a_record() -> Result<()> {
+    let node = start(&[]).await?;
+    let tasks = &node.platform.tasks;
+    let passes = || tasks.statuses()[0].passes;
+    let put = |key: &[u8]| {
+        let txn = breakwater_meta::Txn { success: vec![breakwater_meta::Op::put(key, "1")], ..Default::default() };
+        node.platform.meta.txn(txn, tokio::time::Instant::now() + Duration::from_secs(30))
+    };
+    node.set_term(Some(1));
+    tasks.spawn(Resting);
+    eventually(|| passes() > 0).await?;
+    put(b"other/a").await?;
+    tokio::time::sleep(Resting::INTERVAL * 40).await;
+    assert_eq!(passes(), 1);
+    put(b"notes/a").await?;
+    eventually(|| passes() > 5).await?;
+    Ok(())
+}

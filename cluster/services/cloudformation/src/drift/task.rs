@@ -29,6 +29,7 @@ impl Task for DetectDrift {
     const NAME: &'static str = "cloudformation.detect_drift";
     /// A worker that stopped early is restarted within this time.
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[RUNNING];
     type State = ();
 
     fn wakes_on(&self) -> Option<&Mirror> {

@@ -14,6 +14,7 @@ impl Task for ExecuteStacks {
     const NAME: &'static str = "cloudformation.execute_stacks";
     /// A worker that stopped early is restarted within this time.
     const INTERVAL: Duration = Duration::from_millis(500);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX];
     type State = ();
 
     fn wakes_on(&self) -> Option<&Mirror> {

@@ -19,6 +19,7 @@ pub struct PublishEvents {
 impl Task for PublishEvents {
     const NAME: &'static str = "cloudformation.publish_events";
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[NOTIFICATIONS];
     /// The keys that the previous pass deleted, which the mirror may still have.
     type State = HashSet<Vec<u8>>;
 

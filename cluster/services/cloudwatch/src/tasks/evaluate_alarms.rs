@@ -134,6 +134,7 @@ pub struct EvaluateAlarms(pub Arc<Context>);
 impl Task for EvaluateAlarms {
     const NAME: &'static str = "cloudwatch.evaluate_alarms";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[ALARMS];
     /// For each metric alarm, the number of the interval in which it was last evaluated.
     type State = HashMap<Vec<u8>, i64>;
 

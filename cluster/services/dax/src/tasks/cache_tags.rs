@@ -16,6 +16,7 @@ pub struct CacheTags(pub Arc<Context>);
 impl Task for CacheTags {
     const NAME: &'static str = "dax.cache_tags";
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[CLUSTERS];
     const LEADER_ONLY: bool = false;
     type State = ();
 

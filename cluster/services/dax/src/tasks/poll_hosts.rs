@@ -10,6 +10,7 @@ pub struct PollHosts(pub Arc<Context>);
 impl Task for PollHosts {
     const NAME: &'static str = "dax.poll_hosts";
     const INTERVAL: Duration = Duration::from_millis(500);
+    const RECORDS: &'static [&'static [u8]] = &[CLUSTERS];
     const LEADER_ONLY: bool = false;
     type State = ();
 

@@ -18,6 +18,7 @@ pub struct ReportFaults(pub Arc<Context>);
 impl Task for ReportFaults {
     const NAME: &'static str = "dax.report_faults";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[CLUSTERS];
     /// The nodes that have been reported as down.
     type State = BTreeSet<NodeKey>;
 

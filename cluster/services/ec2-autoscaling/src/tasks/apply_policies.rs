@@ -113,6 +113,7 @@ impl ApplyPolicies {
 impl Task for ApplyPolicies {
     const NAME: &'static str = "ec2_autoscaling.apply_policies";
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[GROUPS];
     type State = LastRuns;
 
     fn wakes_on(&self) -> Option<&Mirror> {

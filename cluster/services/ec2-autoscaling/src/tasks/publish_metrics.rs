@@ -28,6 +28,7 @@ fn data(group: &Group, unix_s: i64) -> Vec<Datum> {
 impl Task for PublishMetrics {
     const NAME: &'static str = "ec2_autoscaling.publish_metrics";
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[GROUPS];
     /// The last minute for which each group, by its seed, has its one data point.
     type State = BTreeMap<u128, i64>;
 

@@ -35,6 +35,7 @@ pub struct DeliveryState {
 impl Task for DeliverLogs {
     const NAME: &'static str = "elasticache.deliver_logs";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[CACHES];
     type State = DeliveryState;
 
     async fn run_once(&self, pass: &Pass, state: &mut DeliveryState) -> Result<(), TaskError> {

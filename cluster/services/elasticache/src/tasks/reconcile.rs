@@ -29,6 +29,7 @@ pub struct LeaderState {
 impl Task for Reconcile {
     const NAME: &'static str = "elasticache.reconcile";
     const INTERVAL: Duration = Duration::from_millis(300);
+    const RECORDS: &'static [&'static [u8]] = &[CACHES];
     /// Followers poll too: they serve routes and statuses, and a new leader must already know which hosts are
     /// unreachable. Polling and deciding are one task because the debouncers count each pass as a new poll.
     const LEADER_ONLY: bool = false;

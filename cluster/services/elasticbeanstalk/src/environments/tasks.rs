@@ -27,6 +27,7 @@ impl Task for RunOperations {
     const NAME: &'static str = "elasticbeanstalk.run_operations";
     /// A worker that stopped early is restarted within this time.
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX.as_bytes()];
     const FIRST_DELAY: Duration = Duration::ZERO;
     type State = ();
 
@@ -93,6 +94,7 @@ async fn monitor(ctx: Arc<Context>, mut stored: Versioned<Environment>) -> Resul
 impl Task for MonitorEnvironments {
     const NAME: &'static str = "elasticbeanstalk.monitor_environments";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX.as_bytes()];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

@@ -183,6 +183,7 @@ impl ApplyFilters {
 impl Task for ApplyFilters {
     const NAME: &'static str = "logs.apply_filters";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[super::GROUPS.as_bytes()];
     /// Each account has its own, so that slow filters delay no other account's alarms.
     type State = HashMap<AccountId, Slots<ACCOUNT_CONCURRENCY_MAX>>;
 

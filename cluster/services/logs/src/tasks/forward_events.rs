@@ -222,6 +222,7 @@ pub struct ForwardEvents(pub Arc<Context>);
 impl Task for ForwardEvents {
     const NAME: &'static str = "logs.forward_events";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[super::GROUPS.as_bytes()];
     type State = HashMap<AccountId, Slots<ACCOUNT_CONCURRENCY_MAX>>;
 
     async fn run_once(&self, pass: &Pass, slots: &mut Self::State) -> Result<(), TaskError> {

@@ -76,6 +76,7 @@ impl PackBlocks {
 impl Task for PackBlocks {
     const NAME: &'static str = "logs.pack_blocks";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[super::GROUPS.as_bytes()];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

@@ -123,6 +123,7 @@ impl Run {
 impl Task for RunQueries {
     const NAME: &'static str = "logs.run_queries";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[QUERIES.as_bytes()];
     type State = Slots<CONCURRENCY_MAX>;
 
     fn wakes_on(&self) -> Option<&Mirror> {

@@ -25,6 +25,7 @@ pub struct CopyBackups {
 impl Task for CopyBackups {
     const NAME: &'static str = "rds.copy_backups";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[BACKUPS];
     /// The number of backups and their highest revision, when none of them was a pending copy.
     type State = Option<(usize, u64)>;
 

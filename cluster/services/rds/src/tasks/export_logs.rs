@@ -62,6 +62,7 @@ pub struct ExportLogs {
 impl Task for ExportLogs {
     const NAME: &'static str = "rds.export_logs";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX];
     /// The keys and revisions of the databases that export nothing. Modifying an instance also writes its database.
     type State = BTreeMap<Vec<u8>, u64>;
 

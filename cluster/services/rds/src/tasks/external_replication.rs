@@ -21,6 +21,7 @@ pub struct ExternalReplication(pub Arc<Context>);
 impl Task for ExternalReplication {
     const NAME: &'static str = "rds.external_replication";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

@@ -84,6 +84,7 @@ impl Reports {
 impl Task for Failover {
     const NAME: &'static str = "rds.failover";
     const INTERVAL: Duration = Duration::from_millis(300);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX];
     type State = Observations;
 
     async fn run_once(&self, pass: &Pass, state: &mut Observations) -> Result<(), TaskError> {

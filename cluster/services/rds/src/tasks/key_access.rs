@@ -44,6 +44,7 @@ impl KeyAccess {
 impl Task for KeyAccess {
     const NAME: &'static str = "rds.key_access";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

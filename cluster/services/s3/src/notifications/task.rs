@@ -40,6 +40,7 @@ fn queue_of(entry: &Entry) -> &[u8] {
 impl Task for PublishEvents {
     const NAME: &'static str = "s3.publish_events";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[QUEUES.as_bytes()];
     type State = ();
 
     fn wakes_on(&self) -> Option<&Mirror> {

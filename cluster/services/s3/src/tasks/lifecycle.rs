@@ -32,6 +32,7 @@ pub enum LastScan {
 impl Task for ApplyLifecycleRules {
     const NAME: &'static str = "s3.lifecycle";
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[BUCKETS.as_bytes()];
     /// A daily pass can delete millions of objects, and starts from the first bucket again if it is dropped.
     const TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
     /// By bucket id.

@@ -37,6 +37,7 @@ impl ReplicateObjects {
 impl Task for ReplicateObjects {
     const NAME: &'static str = "s3.replication";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[BACKLOG.as_bytes()];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

@@ -19,6 +19,7 @@ pub struct AdvanceRestores(pub Arc<Context>);
 impl Task for AdvanceRestores {
     const NAME: &'static str = "s3.restores";
     const INTERVAL: Duration = Duration::from_secs(2);
+    const RECORDS: &'static [&'static [u8]] = &[TIMERS.as_bytes()];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

@@ -26,6 +26,7 @@ pub struct RotateSecrets(pub Arc<Context>);
 impl Task for RotateSecrets {
     const NAME: &'static str = "secretsmanager.rotate_secrets";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[ROTATIONS];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

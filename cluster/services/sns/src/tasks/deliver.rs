@@ -89,6 +89,7 @@ impl Deliver {
 impl Task for Deliver {
     const NAME: &'static str = "sns.deliver";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[DELIVERIES];
     type State = ();
 
     fn wakes_on(&self) -> Option<&Mirror> {

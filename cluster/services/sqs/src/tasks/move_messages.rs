@@ -53,6 +53,7 @@ impl MoveMessages {
 impl Task for MoveMessages {
     const NAME: &'static str = "sqs.move_messages";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[MOVE_TASKS.as_bytes()];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {

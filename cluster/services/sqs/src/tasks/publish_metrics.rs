@@ -13,6 +13,7 @@ impl Task for PublishMetrics {
     const NAME: &'static str = "sqs.publish_metrics";
     /// Alarms expect one value in each minute, so passes are more frequent than that.
     const INTERVAL: Duration = Duration::from_secs(5);
+    const RECORDS: &'static [&'static [u8]] = &[QUEUES.as_bytes()];
     /// The last minute that has values.
     type State = i64;
 

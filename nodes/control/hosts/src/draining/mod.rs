@@ -138,6 +138,7 @@ pub struct DrainHosts(pub Arc<Context>);
 impl Task for DrainHosts {
     const NAME: &'static str = "cluster.drain_hosts";
     const INTERVAL: Duration = Duration::from_secs(1);
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX, TEMPORARY_MEMBERS.as_bytes(), CACHES, CLUSTERS];
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
