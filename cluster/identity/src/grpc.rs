@@ -5,10 +5,11 @@ use crate::credentials::{Credentials, server_name};
 use crate::name::PeerIdentity;
 use crate::trust::{PeerCheck, Trust};
 use breakwater_build::boxed;
-use breakwater_net::{Listener, Stream};
+use breakwater_net::{Listener, ReadAhead, Stream};
 use breakwater_runtime::slowdown;
 use breakwater_types::{NodeKind, NodeName, Region};
 use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Semaphore, mpsc};
-use tokio_rustls::{TlsAcceptor, TlsConnector, server::TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -28,20 +29,36 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 const HANDSHAKES_MAX: usize = 64;
 
 /// A connection whose peer has been verified, where the server asks for that.
-pub struct Verified<S = TlsStream<Stream>> {
-    tls: S,
+pub struct Verified {
+    tls: TlsStream<ReadAhead<Stream>>,
     check: Option<PeerCheck>,
     peer: Option<PeerIdentity>,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Verified<S> {
+impl Verified {
+    /// The protocol that ALPN has selected.
+    pub fn protocol(&self) -> Option<&[u8]> {
+        self.tls.get_ref().1.alpn_protocol()
+    }
+
+    /// The client of an accepted connection.
+    pub fn peer(&self) -> Option<&PeerIdentity> {
+        self.peer.as_ref()
+    }
+
+    pub fn socket(&mut self) -> &mut Stream {
+        &mut self.tls.get_mut().0.inner
+    }
+}
+
+impl AsyncRead for Verified {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check.as_mut().map_or(Ok(()), PeerCheck::run)?;
         Pin::new(&mut self.tls).poll_read(cx, buf)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Verified<S> {
+impl AsyncWrite for Verified {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.tls).poll_write(cx, buf)
     }
@@ -94,7 +111,18 @@ pub fn incoming(
     listener: Listener,
     credentials: Arc<Credentials>,
 ) -> impl futures::Stream<Item = io::Result<Verified>> + Send + 'static {
-    accept(listener, credentials.server(), Some((credentials.identity().region, credentials.trust.clone())))
+    incoming_with(listener, credentials, &[])
+}
+
+/// Like [`incoming`], but these protocols are preferred to HTTP/2.
+pub fn incoming_with(
+    listener: Listener,
+    credentials: Arc<Credentials>,
+    protocols: &'static [&'static [u8]],
+) -> impl futures::Stream<Item = io::Result<Verified>> + Send + 'static {
+    let mut config = ServerConfig::clone(&credentials.server());
+    config.alpn_protocols.splice(..0, protocols.iter().map(|protocol| protocol.to_vec()));
+    accept(listener, Arc::new(config), Some((credentials.identity().region, credentials.trust.clone())))
 }
 
 /// Connections of anybody who knows our CA: for joining.
@@ -130,8 +158,9 @@ fn accept(
             let (acceptor, tx, verify) = (acceptor.clone(), tx.clone(), verify.clone());
             tokio::spawn(async move {
                 let _permit = permit;
-                match tokio::time::timeout(HANDSHAKE + slowdown::grace(), acceptor.accept(stream)).await {
-                    Ok(Ok(tls)) => match verified(tls, verify.as_ref()) {
+                match tokio::time::timeout(HANDSHAKE + slowdown::grace(), acceptor.accept(ReadAhead::new(stream))).await
+                {
+                    Ok(Ok(tls)) => match verified(tls.into(), verify.as_ref()) {
                         Ok(connection) => {
                             // The server is gone only when this process ends.
                             let _ = tx.send(Ok(connection)).await;
@@ -148,7 +177,10 @@ fn accept(
 }
 
 /// With a region: only a node of it comes in.
-fn verified(tls: TlsStream<Stream>, verify: Option<&(Region, Arc<Trust>)>) -> Result<Verified, IdentityError> {
+fn verified(
+    tls: TlsStream<ReadAhead<Stream>>,
+    verify: Option<&(Region, Arc<Trust>)>,
+) -> Result<Verified, IdentityError> {
     let peer = if let Some((region, _)) = verify {
         let certificate = tls
             .get_ref()
@@ -178,25 +210,82 @@ pub async fn channel(
     connect(credentials.client(), credentials.trust.clone(), address, expected).await
 }
 
+/// The result of [`negotiate`].
+pub enum Negotiated {
+    Offered(Box<Verified>),
+    /// The peer doesn't have the protocol.
+    Grpc(Channel),
+}
+
+/// Like [`channel`], but it first offers another protocol by ALPN.
+#[boxed]
+pub async fn negotiate(
+    credentials: &Credentials,
+    address: SocketAddr,
+    expected: &NodeName,
+    protocol: &'static [u8],
+) -> Result<Negotiated, IdentityError> {
+    let target = Target::new(credentials.trust.clone(), address, expected)?;
+    let mut config = ClientConfig::clone(&credentials.client());
+    config.alpn_protocols.insert(0, protocol.to_vec());
+    let opened = target.clone().handshake(Arc::new(config)).await;
+    let connection = opened.map_err(|error| IdentityError::Unreachable(error.to_string()))?;
+    if connection.protocol() == Some(protocol) {
+        return Ok(Negotiated::Offered(Box::new(connection)));
+    }
+    open_channel(credentials.client(), target, Some(connection)).await.map(Negotiated::Grpc)
+}
+
+#[derive(Clone)]
+struct Target {
+    trust: Arc<Trust>,
+    address: SocketAddr,
+    name: ServerName<'static>,
+}
+
+impl Target {
+    fn new(trust: Arc<Trust>, address: SocketAddr, expected: &NodeName) -> Result<Target, IdentityError> {
+        let address =
+            trust.dir.as_deref().map_or(address, |dir| crate::joined::current_address(dir, expected, address));
+        Ok(Target { trust, address, name: server_name(expected)? })
+    }
+
+    async fn handshake(self, config: Arc<ClientConfig>) -> io::Result<Verified> {
+        let handshake = async {
+            let tcp = breakwater_net::connect(self.address).await?;
+            TlsConnector::from(config).connect(self.name, ReadAhead::new(tcp)).await
+        };
+        // A paused peer's kernel still accepts: without a bound this would wait for as long as it is paused.
+        let tls = tokio::time::timeout(HANDSHAKE + slowdown::grace(), handshake).await??;
+        let check = PeerCheck::new(self.trust, tls.get_ref().1.peer_certificates());
+        Ok(Verified { tls: tls.into(), check, peer: None })
+    }
+}
+
 pub(crate) async fn connect(
     config: Arc<ClientConfig>,
     trust: Arc<Trust>,
     address: SocketAddr,
     expected: &NodeName,
 ) -> Result<Channel, IdentityError> {
-    let name = server_name(expected)?;
-    let address = trust.dir.as_deref().map_or(address, |dir| crate::joined::current_address(dir, expected, address));
+    open_channel(config, Target::new(trust, address, expected)?, None).await
+}
+
+/// The channel uses `first` until it has to reconnect.
+async fn open_channel(
+    config: Arc<ClientConfig>,
+    target: Target,
+    mut first: Option<Verified>,
+) -> Result<Channel, IdentityError> {
+    let address = target.address;
     let connector = tower::service_fn(move |_uri: http::Uri| {
-        let (config, name, trust) = (config.clone(), name.clone(), trust.clone());
+        let first = first.take();
+        let handshake = target.clone().handshake(config.clone());
         async move {
-            let handshake = async {
-                let tcp = breakwater_net::connect(address).await?;
-                TlsConnector::from(config).connect(name, tcp).await
-            };
-            // A paused peer's kernel still accepts: without a bound this would wait for as long as it is paused.
-            let tls = tokio::time::timeout(HANDSHAKE + slowdown::grace(), handshake).await??;
-            let check = PeerCheck::new(trust, tls.get_ref().1.peer_certificates());
-            Ok::<_, io::Error>(TokioIo::new(Verified { tls, check, peer: None }))
+            match first {
+                Some(connection) => Ok(TokioIo::new(connection)),
+                None => handshake.await.map(TokioIo::new),
+            }
         }
     });
     // TLS is the connector's affair: tonic mustn't add its own, hence http.

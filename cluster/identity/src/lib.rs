@@ -35,7 +35,9 @@ pub use aliases::AliasCertificate;
 pub use ca::{CERTIFICATE_LIFE_S, Ca, FRONT_NAMES, is_front_name, new_request};
 pub use credentials::Credentials;
 pub use files::{HostPlan, add_hosts, identity_dir, init, read_secret, replace_host, write_secret};
-pub use grpc::{Verified, authorize, channel, incoming, incoming_unverified, peer};
+pub use grpc::{
+    Negotiated, Verified, authorize, channel, incoming, incoming_unverified, incoming_with, negotiate, peer,
+};
 pub use join::{Joining, enrolment_key, load_ca};
 pub use join_server::{JoinService, Ledger, LedgerError};
 pub use metrics::CertificateMetrics;

@@ -9,8 +9,10 @@
 mod delay;
 pub mod idle;
 pub mod proxy;
+mod read_ahead;
 
 pub use delay::{DelayLine, set_delays};
+pub use read_ahead::ReadAhead;
 
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -155,6 +157,12 @@ impl Stream {
             return Err(io::Error::other("the connection has data that is still delayed"));
         }
         self.tcp.into_std()
+    }
+
+    /// From now on the runtime of the caller waits for the socket.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        self.tcp = TcpStream::from_std(self.tcp.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     pub fn has_delayed_data(&self) -> bool {

@@ -1,8 +1,9 @@
 //! Calls between nodes.
 //!
-//! One bidirectional gRPC stream per peer carries the calls of all Raft groups and services, batched: what waits
+//! One bidirectional stream per peer carries the calls of all Raft groups and services, batched: what waits
 //! when the stream can take more goes out as one frame. Both ends are known by their certificates, and a handler
 //! says which kinds of node may call it. Chunks of blobs have a second connection of their own.
+//! The stream is one of plain frames ([`framing`]), or of gRPC with an older peer. Uploads always use gRPC.
 //!
 //! This crate must not: know what a call means, or retry one.
 //!
@@ -17,11 +18,16 @@
 //! Start reading at [`Transport::call`]; [`link`] is the client's side of a peer, [`server`] the other.
 
 mod batch;
+mod datagrams;
+mod framing;
 mod link;
 mod probe;
 mod server;
+#[cfg(test)]
+mod tests;
 mod transport;
 
+pub use datagrams::{DatagramHandler, DatagramReceiver, DatagramSender};
 pub use server::{Handler, Inbound, Upload, UploadHandler};
 pub use transport::{Settings, Transport, current_traceparent, event_in};
 

@@ -1,22 +1,25 @@
 //! The caller's side of one peer: at most one connection, made when needed, given up when silent.
 
 use crate::batch::{Batches, FRAME_BYTES_MAX};
+use crate::framing::{self, CALLS_PROTOCOL, Frames};
 use crate::probe::{MEASURE_INTERVAL, RoundTrip, watch_silence};
 use crate::transport::Settings;
 use crate::{CallError, Kind, Refusal};
-use breakwater_identity::Credentials;
+use breakwater_identity::{Credentials, Negotiated};
 use breakwater_net::idle;
 use breakwater_proto::transport::{Message, peer_client::PeerClient};
 use breakwater_runtime::{request, slowdown, spawn_priority};
 use breakwater_types::NodeName;
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OnceCell, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
@@ -45,7 +48,9 @@ pub(crate) struct Connection {
     pub(crate) pong: Notify,
     pub(crate) round_trip: Arc<RoundTrip>,
     normal_silence_limit: Duration,
-    pub(crate) channel: Channel,
+    address: SocketAddr,
+    /// The first upload opens it.
+    channel: OnceCell<Channel>,
 }
 
 #[derive(Default)]
@@ -363,13 +368,46 @@ impl Link {
         done.send_replace(true);
     }
 
+    /// A gRPC connection for uploads, which is replaced together with that of the calls.
+    pub(crate) async fn channel(self: &Arc<Self>, deadline: Instant) -> Result<Channel, CallError> {
+        let connection = self.connection(deadline).await?;
+        let open = || breakwater_identity::channel(&self.credentials, connection.address, &self.peer);
+        match tokio::time::timeout_at(deadline, connection.channel.get_or_try_init(open)).await {
+            Ok(opened) => opened.cloned().map_err(|error| CallError::NotSent(error.to_string())),
+            Err(_) => Err(CallError::NotSent(format!("no connection to {} in time", self.peer))),
+        }
+    }
+
+    /// Returns the peer's frames, and a future that has to be polled for `outbound` to be sent. None if the peer refuses this node.
+    async fn exchange(
+        &self,
+        address: SocketAddr,
+        outbound: Batches,
+    ) -> Result<Option<(Frames, BoxFuture<'static, ()>)>, String> {
+        let negotiated = breakwater_identity::negotiate(&self.credentials, address, &self.peer, CALLS_PROTOCOL).await;
+        match negotiated.map_err(|error| format!("{error:#}"))? {
+            Negotiated::Offered(mut connection) => {
+                let is_admitted = framing::read_admission(&mut connection).await.map_err(|error| error.to_string())?;
+                let (frames, sending) = framing::exchange(*connection, outbound);
+                Ok(is_admitted.then(|| (frames, sending.boxed())))
+            }
+            Negotiated::Grpc(channel) => {
+                let mut client = PeerClient::new(channel)
+                    .max_decoding_message_size(2 * FRAME_BYTES_MAX)
+                    .max_encoding_message_size(2 * FRAME_BYTES_MAX);
+                let frames = match client.exchange(outbound).await {
+                    Ok(response) => response.into_inner().map_err(|status| status.to_string()),
+                    Err(status) if status.code() == tonic::Code::PermissionDenied => return Ok(None),
+                    Err(status) => return Err(status.to_string()),
+                };
+                // The channel's own task sends.
+                Ok(Some((frames.boxed(), std::future::pending().map(move |()| drop(client)).boxed())))
+            }
+        }
+    }
+
     async fn open(self: &Arc<Self>, address: SocketAddr) -> Result<Arc<Connection>, String> {
         let began = Instant::now();
-        let channel =
-            breakwater_identity::channel(&self.credentials, address, &self.peer).await.map_err(|e| format!("{e:#}"))?;
-        let mut client = PeerClient::new(channel.clone())
-            .max_decoding_message_size(2 * FRAME_BYTES_MAX)
-            .max_encoding_message_size(2 * FRAME_BYTES_MAX);
         let (queue, outbound) = mpsc::channel(self.settings.queue_max);
         let connection = Arc::new(Connection {
             queue,
@@ -381,12 +419,12 @@ impl Link {
             pong: Notify::new(),
             round_trip: self.round_trip.clone(),
             normal_silence_limit: Duration::from_millis(self.settings.silence_ms_max),
-            channel,
+            address,
+            channel: OnceCell::new(),
         });
-        let opened = client.exchange(Batches::new(outbound)).await;
-        let is_refused = opened.as_ref().is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
-        *self.refused_at.lock() = is_refused.then(Instant::now);
-        let mut inbound = opened.map_err(|status| status.to_string())?.into_inner();
+        let opened = self.exchange(address, Batches::new(outbound)).await?;
+        *self.refused_at.lock() = opened.is_none().then(Instant::now);
+        let (mut inbound, mut sending) = opened.ok_or("this node was removed from the region")?;
         // The handshake and the opening of the stream take a round trip each. A ping corrects a slow estimate.
         self.round_trip.set(began.elapsed() / 2);
         if self.round_trip.get() > slowdown::NORMAL_DELAY_MAX {
@@ -398,7 +436,8 @@ impl Link {
         tokio::spawn(async move {
             let why = loop {
                 let frame = tokio::select! {
-                    frame = inbound.message() => frame,
+                    frame = inbound.try_next() => frame,
+                    () = &mut sending => break "failed to send".to_owned(),
                     _ = closed.wait_for(|c| *c) => break "closed here".to_owned(),
                 };
                 let Some(connection) = weak.upgrade() else { break "dropped".to_owned() };
@@ -419,7 +458,7 @@ impl Link {
                         }
                     }
                     Ok(None) => break "closed by the peer".to_owned(),
-                    Err(status) => break status.to_string(),
+                    Err(error) => break error,
                 }
             };
             if let Some(connection) = weak.upgrade() {
@@ -441,133 +480,5 @@ struct Forget<'a> {
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
         self.connection.pending.lock().calls.remove(&self.id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Handler, Inbound, Transport};
-    use breakwater_identity::{Ca, PeerIdentity, new_request};
-    use breakwater_net::Listener;
-    use breakwater_types::{NodeKind, Region, SystemClock};
-    use futures::future::BoxFuture;
-    use tokio::net::{TcpListener, TcpStream};
-
-    const LONG: Duration = Duration::from_secs(120);
-
-    struct NeverResponds;
-
-    impl Handler for NeverResponds {
-        fn handle(self: Arc<Self>, _call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
-            Box::pin(std::future::pending())
-        }
-    }
-
-    fn transport(ca: &Ca, name: &str) -> Arc<Transport> {
-        let region = Region::new("us-east-1").unwrap();
-        let identity = PeerIdentity { name: name.parse().unwrap(), kind: NodeKind::Control, zone: None, region };
-        let (key, request) = new_request().unwrap();
-        let certificate = ca.sign(&request, &identity, [127, 0, 0, 1].into()).unwrap();
-        let credentials = Credentials::new(ca.certificate_pem(), &certificate, &key, SystemClock::shared()).unwrap();
-        Transport::new(credentials, Settings::default())
-    }
-
-    /// Returns a client that has reached its peer through a proxy, and a switch that makes the proxy hang.
-    async fn connected(connect_delay: Duration) -> (Arc<Transport>, NodeName, watch::Sender<bool>) {
-        let ca = Ca::generate("us-east-1", SystemClock::shared()).unwrap();
-        let (client, server) = (transport(&ca, "control-node-a1"), transport(&ca, "control-node-b1"));
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
-        let (peer, address) = (server.name().clone(), listener.local_addr().unwrap());
-        server.register(Kind::Meta, &NodeKind::ALL, Arc::new(NeverResponds));
-        tokio::spawn(server.serve(listener, Box::pin(std::future::pending())));
-        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        client.set_address(&peer, proxy.local_addr().unwrap());
-        let (hang, hangs) = watch::channel(false);
-        tokio::spawn(async move {
-            while let Ok((mut from, _)) = proxy.accept().await {
-                let mut hangs = hangs.clone();
-                tokio::spawn(async move {
-                    tokio::time::sleep(connect_delay).await;
-                    let mut to = TcpStream::connect(address).await.unwrap();
-                    tokio::select! {
-                        _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
-                        _ = hangs.changed() => {}
-                    }
-                    std::future::pending().await
-                });
-            }
-        });
-        let deadline = Instant::now() + LONG;
-        while client.call(&peer, Kind::Ping, 0, Bytes::new(), deadline).await.is_err() {
-            assert!(Instant::now() < deadline, "failed to connect");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        (client, peer, hang)
-    }
-
-    #[tokio::test]
-    async fn a_peer_is_reached_although_connecting_takes_longer_than_the_first_timeout() {
-        let (client, peer, _hang) = connected(Duration::from_millis(Settings::default().connect_ms_max + 100)).await;
-        assert!(client.is_connected(&peer));
-    }
-
-    #[tokio::test]
-    async fn a_call_on_an_unused_connection_ends_when_the_peer_hangs() {
-        let (client, peer, hang) = connected(Duration::ZERO).await;
-        tokio::time::sleep(Duration::from_millis(Settings::default().silence_ms_max)).await;
-        hang.send_replace(true);
-        let result = client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG).await;
-        assert!(matches!(result, Err(CallError::Unknown(_))) && !client.is_connected(&peer));
-    }
-
-    #[tokio::test]
-    async fn a_pause_of_this_process_is_not_the_silence_of_the_peer() {
-        let (client, peer, _hang) = connected(Duration::ZERO).await;
-        let mut call = Box::pin(client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG));
-        // This task and the peer share one thread. The pauses begin at each step of sending a ping and reading its response.
-        for steps in 0..6 {
-            std::thread::sleep(Duration::from_millis(500));
-            for _ in 0..=steps {
-                assert!(futures::poll!(&mut call).is_pending());
-                tokio::task::yield_now().await;
-            }
-        }
-        assert!(tokio::time::timeout(Duration::from_millis(100), call).await.is_err() && client.is_connected(&peer));
-    }
-
-    #[tokio::test]
-    async fn a_removed_node_loses_its_stream_and_opens_no_other_until_it_is_added_again() {
-        let ca = Ca::generate("us-east-1", SystemClock::shared()).unwrap();
-        let client = transport(&ca, "control-node-a1");
-        let server = transport(&ca, "control-node-b1");
-        let peers = [server.name().clone()];
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
-        client.set_address(server.name(), listener.local_addr().unwrap());
-        tokio::spawn(server.clone().serve(listener, Box::pin(std::future::pending())));
-        let deadline = Instant::now() + LONG;
-        let ping = async || {
-            assert!(Instant::now() < deadline);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            client.call(server.name(), Kind::Ping, 0, Bytes::new(), deadline).await
-        };
-        while ping().await.is_err() {}
-        server.refuse([client.name().clone()].into());
-        while !client.is_refused_by(&peers) {
-            assert!(ping().await.is_err());
-        }
-        server.refuse(Default::default());
-        while ping().await.is_err() {}
-        assert!(!client.is_refused_by(&peers));
-    }
-
-    #[tokio::test]
-    async fn a_long_call_lasts_until_the_peer_hangs() {
-        let (client, peer, hang) = connected(Duration::ZERO).await;
-        let mut call = Box::pin(client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG));
-        let several_pings = Duration::from_millis(3 * Settings::default().silence_ms_max);
-        assert!(tokio::time::timeout(several_pings, &mut call).await.is_err());
-        hang.send_replace(true);
-        assert!(matches!(call.await, Err(CallError::Unknown(_))) && !client.is_connected(&peer));
     }
 }

@@ -1,16 +1,17 @@
 //! The answering side: reads frames, runs handlers, batches answers.
 
 use crate::batch::{Batches, FRAME_BYTES_MAX};
+use crate::framing::{self, CALLS_PROTOCOL, DATAGRAMS_PROTOCOL, Frames};
 use crate::transport::{Registry, Transport};
-use crate::{Kind, Refusal};
-use breakwater_identity::PeerIdentity;
+use crate::{Kind, Refusal, datagrams};
+use breakwater_identity::{PeerIdentity, Verified};
 use breakwater_proto::transport::peer_server::{Peer, PeerServer};
 use breakwater_proto::transport::{Chunk, Frame, Message, UploadReply};
 use breakwater_runtime::stuck::{self, Work};
 use breakwater_runtime::{run_on_workers, spawn_worker};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -85,10 +86,137 @@ pub(crate) fn route(
 /// Refuses a node that was removed from the region.
 fn admit<T>(transport: &Transport, request: &Request<T>) -> Result<PeerIdentity, Status> {
     let from = breakwater_identity::peer(request)?;
-    if transport.registry().refused.contains(&from.name) {
+    if !transport.admits(from) {
         return Err(Status::permission_denied("this node was removed from the region"));
     }
     Ok(from.clone())
+}
+
+/// Serves a connection of plain frames in a task of its own, and returns any other.
+pub(crate) fn serve_unless_grpc(transport: &Arc<Transport>, connection: Verified) -> Option<Verified> {
+    let from = connection.peer()?.clone();
+    let transport = transport.clone();
+    match connection.protocol() {
+        Some(CALLS_PROTOCOL) => tokio::spawn(serve_frames(transport, from, connection)),
+        Some(DATAGRAMS_PROTOCOL) => spawn_worker(async move {
+            if let Err(error) = datagrams::receive(&transport, &from, connection).await {
+                tracing::debug!(peer = %from.name, %error, "connection of datagrams ended");
+            }
+        }),
+        _ => return Some(connection),
+    };
+    None
+}
+
+async fn serve_frames(transport: Arc<Transport>, from: PeerIdentity, mut connection: Verified) {
+    let is_admitted = transport.admits(&from);
+    if framing::send_admission(&mut connection, is_admitted).await.is_ok() && is_admitted {
+        let (responses, outbound) = mpsc::channel(ANSWERS_QUEUED_MAX);
+        let (inbound, sending) = framing::exchange(connection, Batches::new(outbound));
+        futures::future::select(Box::pin(serve_calls(transport, from, inbound, responses)), Box::pin(sending)).await;
+    }
+}
+
+async fn serve_calls(
+    transport: Arc<Transport>,
+    from: PeerIdentity,
+    mut inbound: Frames,
+    answers: mpsc::Sender<Message>,
+) {
+    let running = Arc::new(Semaphore::new(CONCURRENT_MAX));
+    let running_priority = Arc::new(Semaphore::new(CONCURRENT_MAX));
+    loop {
+        let frame = tokio::select! {
+            frame = inbound.try_next() => frame,
+            _ = answers.closed() => return,
+        };
+        let frame = match frame {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return,
+            Err(status) => {
+                tracing::debug!(peer = %from.name, %status, "stream ended");
+                return;
+            }
+        };
+        let registry = transport.registry();
+        if registry.refused.contains(&from.name) {
+            return;
+        }
+        for message in frame.messages {
+            let id = message.id;
+            let (kind, handler) = match route(&registry, &from, message.kind) {
+                Ok(routed) => routed,
+                Err((refusal, text)) => {
+                    if answers.send(refused(id, refusal, text)).await.is_err() {
+                        return;
+                    }
+                    continue;
+                }
+            };
+            // Calls that wait for stuck workers must not use up the places of heartbeats.
+            let running = if kind.has_priority() { &running_priority } else { &running };
+            let Ok(permit) = running.clone().try_acquire_owned() else {
+                let text = "too many calls at once".to_owned();
+                if answers.send(refused(id, Refusal::Overloaded, text)).await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            let deadline = Instant::now() + Duration::from_millis(u64::from(message.deadline_ms));
+            let span = crate::transport::span_of(&message);
+            let call = Inbound { from: from.clone(), group: message.group, payload: message.payload, deadline };
+            let small = call.payload.len() <= INLINE_BYTES_MAX;
+            let run = async move {
+                let handled = tokio::time::timeout_at(deadline, handler.handle(call));
+                // A handler that panics ends its call, not the stream.
+                let Ok(handled) = AssertUnwindSafe(handled).catch_unwind().await else {
+                    return Some(refused(id, Refusal::Failed, "the handler panicked".to_owned()));
+                };
+                let answer = match handled {
+                    Ok(Ok(payload)) if payload.len() > FRAME_BYTES_MAX => {
+                        // Sent, it would end the stream and all else on it.
+                        refused(id, Refusal::Failed, format!("an answer of {} bytes", payload.len()))
+                    }
+                    Ok(Ok(payload)) => Message { id, payload, ..Message::default() },
+                    Ok(Err((refusal, text))) => refused(id, refusal, text),
+                    // The caller doesn't wait any more.
+                    Err(_) => return None,
+                };
+                drop(permit);
+                Some(answer)
+            };
+            let mut run = Box::pin(run.instrument(span));
+            if !kind.has_priority() {
+                let answers = answers.clone();
+                spawn_worker(async move {
+                    if let Some(answer) = stuck::named(Work::Call(kind.name()), run).await {
+                        // The stream may have ended.
+                        let _ = answers.send(answer).await;
+                    }
+                });
+                continue;
+            }
+            // Many calls are answered from memory: those need no task of their own.
+            let answer = if small { futures::poll!(run.as_mut()) } else { Poll::Pending };
+            match answer {
+                Poll::Ready(Some(answer)) => {
+                    if answers.send(answer).await.is_err() {
+                        return;
+                    }
+                }
+                Poll::Ready(None) => {}
+                Poll::Pending => {
+                    let answers = answers.clone();
+                    tokio::spawn(async move {
+                        if let Some(answer) = run.await {
+                            // Nobody listens any more where the stream has ended.
+                            let _ = answers.send(answer).await;
+                        }
+                    });
+                }
+            }
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -99,103 +227,8 @@ impl Peer for PeerService {
         let from = admit(&self.transport, &request)?;
         let transport = self.transport.clone();
         let (answers, outbound) = mpsc::channel::<Message>(ANSWERS_QUEUED_MAX);
-        let mut inbound = request.into_inner();
-        tokio::spawn(async move {
-            let running = Arc::new(Semaphore::new(CONCURRENT_MAX));
-            let running_priority = Arc::new(Semaphore::new(CONCURRENT_MAX));
-            loop {
-                let frame = tokio::select! {
-                    frame = inbound.message() => frame,
-                    _ = answers.closed() => return,
-                };
-                let frame = match frame {
-                    Ok(Some(frame)) => frame,
-                    Ok(None) => return,
-                    Err(status) => {
-                        tracing::debug!(peer = %from.name, %status, "stream ended");
-                        return;
-                    }
-                };
-                let registry = transport.registry();
-                if registry.refused.contains(&from.name) {
-                    return;
-                }
-                for message in frame.messages {
-                    let id = message.id;
-                    let (kind, handler) = match route(&registry, &from, message.kind) {
-                        Ok(routed) => routed,
-                        Err((refusal, text)) => {
-                            if answers.send(refused(id, refusal, text)).await.is_err() {
-                                return;
-                            }
-                            continue;
-                        }
-                    };
-                    // Calls that wait for stuck workers must not use up the places of heartbeats.
-                    let running = if kind.has_priority() { &running_priority } else { &running };
-                    let Ok(permit) = running.clone().try_acquire_owned() else {
-                        let text = "too many calls at once".to_owned();
-                        if answers.send(refused(id, Refusal::Overloaded, text)).await.is_err() {
-                            return;
-                        }
-                        continue;
-                    };
-                    let deadline = Instant::now() + Duration::from_millis(u64::from(message.deadline_ms));
-                    let span = crate::transport::span_of(&message);
-                    let call = Inbound { from: from.clone(), group: message.group, payload: message.payload, deadline };
-                    let small = call.payload.len() <= INLINE_BYTES_MAX;
-                    let run = async move {
-                        let handled = tokio::time::timeout_at(deadline, handler.handle(call));
-                        // A handler that panics ends its call, not the stream.
-                        let Ok(handled) = AssertUnwindSafe(handled).catch_unwind().await else {
-                            return Some(refused(id, Refusal::Failed, "the handler panicked".to_owned()));
-                        };
-                        let answer = match handled {
-                            Ok(Ok(payload)) if payload.len() > FRAME_BYTES_MAX => {
-                                // Sent, it would end the stream and all else on it.
-                                refused(id, Refusal::Failed, format!("an answer of {} bytes", payload.len()))
-                            }
-                            Ok(Ok(payload)) => Message { id, payload, ..Message::default() },
-                            Ok(Err((refusal, text))) => refused(id, refusal, text),
-                            // The caller doesn't wait any more.
-                            Err(_) => return None,
-                        };
-                        drop(permit);
-                        Some(answer)
-                    };
-                    let mut run = Box::pin(run.instrument(span));
-                    if !kind.has_priority() {
-                        let answers = answers.clone();
-                        spawn_worker(async move {
-                            if let Some(answer) = stuck::named(Work::Call(kind.name()), run).await {
-                                // The stream may have ended.
-                                let _ = answers.send(answer).await;
-                            }
-                        });
-                        continue;
-                    }
-                    // Many calls are answered from memory: those need no task of their own.
-                    let answer = if small { futures::poll!(run.as_mut()) } else { Poll::Pending };
-                    match answer {
-                        Poll::Ready(Some(answer)) => {
-                            if answers.send(answer).await.is_err() {
-                                return;
-                            }
-                        }
-                        Poll::Ready(None) => {}
-                        Poll::Pending => {
-                            let answers = answers.clone();
-                            tokio::spawn(async move {
-                                if let Some(answer) = run.await {
-                                    // Nobody listens any more where the stream has ended.
-                                    let _ = answers.send(answer).await;
-                                }
-                            });
-                        }
-                    }
-                }
-            }
-        });
+        let inbound = request.into_inner().map_err(|status| status.to_string()).boxed();
+        tokio::spawn(serve_calls(transport, from, inbound, answers));
         Ok(Response::new(Box::pin(Batches::new(outbound).map(Ok))))
     }
 

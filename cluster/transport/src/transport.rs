@@ -1,7 +1,9 @@
 //! A process's calls to all its peers, and theirs to it.
 
+use crate::datagrams::DatagramHandler;
+use crate::framing::{CALLS_PROTOCOL, DATAGRAMS_PROTOCOL};
 use crate::link::Link;
-use crate::server::{Handler, Inbound, UploadHandler, route, service};
+use crate::server::{Handler, Inbound, UploadHandler, route, serve_unless_grpc, service};
 use crate::{CallError, Kind, Refusal};
 use arc_swap::ArcSwap;
 use breakwater_build::boxed;
@@ -12,8 +14,8 @@ use breakwater_runtime::{request, slowdown, spawn_priority};
 use breakwater_types::{NodeKind, NodeName};
 use bytes::Bytes;
 use futures::Stream;
-use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt};
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
@@ -48,6 +50,7 @@ impl Default for Settings {
 pub(crate) struct Registry {
     pub(crate) handlers: HashMap<Kind, (Vec<NodeKind>, Arc<dyn Handler>)>,
     pub(crate) uploads: HashMap<Kind, (Vec<NodeKind>, Arc<dyn UploadHandler>)>,
+    pub(crate) datagrams: HashMap<Kind, (Vec<NodeKind>, DatagramHandler)>,
     /// Nodes that were removed from the region.
     pub(crate) refused: HashSet<NodeName>,
 }
@@ -61,7 +64,7 @@ const REFUSAL_AGE_MAX: Duration = Duration::from_secs(2);
 
 pub struct Transport {
     me: PeerIdentity,
-    credentials: Arc<Credentials>,
+    pub(crate) credentials: Arc<Credentials>,
     settings: Settings,
     links: Links,
     /// For [`Kind::Blobs`], so that no other call waits behind megabytes of chunks.
@@ -114,6 +117,17 @@ impl Transport {
         let mut registry = Registry::clone(&self.registry.load());
         registry.uploads.insert(kind, (allowed.to_vec(), handler));
         self.registry.store(Arc::new(registry));
+    }
+
+    pub fn register_datagrams(&self, kind: Kind, allowed: &[NodeKind], handler: DatagramHandler) {
+        let _order = self.order.lock();
+        let mut registry = Registry::clone(&self.registry.load());
+        registry.datagrams.insert(kind, (allowed.to_vec(), handler));
+        self.registry.store(Arc::new(registry));
+    }
+
+    pub(crate) fn admits(&self, peer: &PeerIdentity) -> bool {
+        !self.registry.load().refused.contains(&peer.name)
     }
 
     /// From now on these nodes, and no others, can't open a stream, and those that they have open end.
@@ -222,8 +236,7 @@ impl Transport {
         data: impl Stream<Item = Result<Bytes, ()>> + Send + 'static,
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
-        let connection = self.link(to).connection(deadline).await?;
-        let mut client = PeerClient::new(connection.channel.clone());
+        let mut client = PeerClient::new(self.link(to).channel(deadline).await?);
         let first = futures::stream::iter([Chunk {
             kind: kind as u32,
             group,
@@ -257,7 +270,15 @@ impl Transport {
     #[boxed]
     pub async fn serve(self: Arc<Self>, listener: Listener, shutdown: BoxFuture<'static, ()>) -> io::Result<()> {
         let served = spawn_priority(async move {
-            let incoming = breakwater_identity::incoming(listener.move_to_current_runtime()?, self.credentials.clone());
+            let listener = listener.move_to_current_runtime()?;
+            let incoming = breakwater_identity::incoming_with(
+                listener,
+                self.credentials.clone(),
+                &[CALLS_PROTOCOL, DATAGRAMS_PROTOCOL],
+            );
+            let transport = self.clone();
+            let incoming = incoming
+                .try_filter_map(move |connection| std::future::ready(Ok(serve_unless_grpc(&transport, connection))));
             let server = tonic::transport::Server::builder()
                 .initial_stream_window_size(4 << 20)
                 .initial_connection_window_size(16 << 20)
