@@ -25,6 +25,10 @@ pub trait Engine: Send + Sync + 'static {
     fn is_congested(&self) -> bool {
         false
     }
+    /// Whether flushes or merges are behind the writes. Bulk writers should then wait, so that no other write has to.
+    fn has_backlog(&self) -> bool {
+        false
+    }
 
     /// The error after which the store rejects all writes until it is opened again.
     fn failure(&self) -> Option<StorageError> {

@@ -223,6 +223,10 @@ impl Engine for FjallEngine {
         }
     }
 
+    fn has_backlog(&self) -> bool {
+        self.data.tree.sealed_memtable_count() > 0 || self.db.active_compactions() > 0
+    }
+
     fn is_congested(&self) -> bool {
         self.syncs.load(Ordering::SeqCst) > 0
             || self.data.tree.sealed_memtable_count() >= MEMTABLES_WAITING

@@ -191,6 +191,10 @@ impl Engine for Sealed {
         self.stop_on(self.write_inner(&sealed))
     }
 
+    fn has_backlog(&self) -> bool {
+        self.inner.has_backlog()
+    }
+
     fn is_congested(&self) -> bool {
         self.inner.is_congested()
     }

@@ -15,7 +15,19 @@ const FILL_LATCH: Bytes = Bytes::from_static(b"fill");
 /// A request waits for a child to open at most this long, and is then retried by its router.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// A page waits at most this long for the store, so that a split also advances under heavy writes.
+const BACKLOG_TIMEOUT: Duration = Duration::from_millis(500);
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 impl Replica {
+    /// A copy at full speed outruns the store's merges, and the store then halts all writers.
+    async fn wait_for_store(&self) {
+        let deadline = Instant::now() + BACKLOG_TIMEOUT;
+        while self.partition.machine().store().has_backlog() && Instant::now() < deadline {
+            tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;
+        }
+    }
+
     fn fill_progress(&self) -> Option<FillProgress> {
         self.partition.machine().split().borrow().fill_progress()
     }
@@ -27,6 +39,10 @@ impl Replica {
         deadline: Instant,
     ) -> Result<Option<FillProgress>, PartitionError> {
         self.must_lead()?;
+        // Later pages replay changes, and the parent may be closed while it waits for those.
+        if matches!(page.from, FillProgress::Items(_)) {
+            self.wait_for_store().await;
+        }
         let latch = self.latch(&[FILL_LATCH], deadline).await?;
         // The parent closes on the strength of this response, so it needs a quorum even if nothing is stored.
         let lead = self.group.lead().await.map_err(read_error)?;

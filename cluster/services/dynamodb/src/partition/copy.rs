@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, btree_map};
 
 /// The approximate size of a page of items.
 const PAGE_BYTES: usize = 1 << 20;
+/// A split's pages are smaller, because clients' writes wait behind each one in the log, the network and the store.
+const FILL_PAGE_BYTES: usize = 256 << 10;
 /// The limit on the keys that one page of the split log is read for.
 const LOG_KEYS_MAX: usize = 10_000;
 
@@ -32,12 +34,12 @@ pub struct NextPage {
 type StoredItems = (Vec<(Bytes, Bytes)>, bool);
 
 /// Reads about a page of items, from the key `start` up to the hash `hash_end`.
-fn read_items(at: &Moment, start: &[u8], hash_end: u128) -> Result<StoredItems, StorageError> {
+fn read_items(at: &Moment, start: &[u8], hash_end: u128, page_bytes: usize) -> Result<StoredItems, StorageError> {
     let head = layout::head(&at.prefix, None);
     let end = KeyRange::prefix(&[&head[..], &hash_end.to_be_bytes()].concat()).end;
     let (mut items, mut bytes) = (Vec::new(), 0);
     for item in at.view.scan(KeyRange { start: [&head[..], start].concat(), end }, Direction::Forward)? {
-        if bytes >= PAGE_BYTES {
+        if bytes >= page_bytes {
             return Ok((items, false));
         }
         let (key, value) = item?;
@@ -49,7 +51,7 @@ fn read_items(at: &Moment, start: &[u8], hash_end: u128) -> Result<StoredItems, 
 
 fn next_items(at: &Moment, child: &PartitionRecord, last: &Bytes, page: &mut FillPage) -> Result<(), StorageError> {
     let start = if last.is_empty() { child.hash_start.to_be_bytes().to_vec() } else { [last, &[0][..]].concat() };
-    let (items, is_end) = read_items(at, &start, child.hash_end)?;
+    let (items, is_end) = read_items(at, &start, child.hash_end, FILL_PAGE_BYTES)?;
     page.to = match items.last() {
         Some((key, _)) if !is_end => FillProgress::Items(key.clone()),
         _ => FillProgress::Log(0),
@@ -173,7 +175,8 @@ impl Partition {
         if !hash_of_key(start).is_some_and(|hash| owned.contains(&hash)) {
             return Err(PartitionError::WrongPartition);
         }
-        let (items, is_end) = read_items(&self.moment(prefix)?, start, *owned.end()).map_err(storage_error)?;
+        let (items, is_end) =
+            read_items(&self.moment(prefix)?, start, *owned.end(), PAGE_BYTES).map_err(storage_error)?;
         let next = match items.last() {
             Some((key, _)) if !is_end => Some([key, &[0][..]].concat()),
             _ => owned.end().checked_add(1).map(|hash| hash.to_be_bytes().to_vec()),

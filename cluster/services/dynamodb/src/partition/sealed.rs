@@ -80,6 +80,9 @@ impl Engine for SealedStore {
         self.cipher.seal_into(batch, &mut sealed);
         self.store.write(&sealed)
     }
+    fn has_backlog(&self) -> bool {
+        self.store.has_backlog()
+    }
     fn is_congested(&self) -> bool {
         self.store.is_congested()
     }
