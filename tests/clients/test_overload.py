@@ -119,10 +119,12 @@ def test_a_lagging_node_assumes_a_role_that_was_just_created(region):
 def test_a_stream_that_is_enabled_while_slow_disks_erase_a_large_table_has_every_write(region):
     dynamodb = region.patient_client("dynamodb", 5)
     throughput = {"ReadCapacityUnits": 20_000, "WriteCapacityUnits": 20_000}
-    table, large = make_table(dynamodb), make_table(dynamodb, BillingMode="PROVISIONED", ProvisionedThroughput=throughput)
+    specification = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+    table = make_table(dynamodb)
+    # With a stream, each partition is a group that has to be erased.
+    large = make_table(dynamodb, BillingMode="PROVISIONED", ProvisionedThroughput=throughput, StreamSpecification=specification)
     region.arm("kv.before_sync=delay:200@1", DATA_NODES)
     dynamodb.delete_table(TableName=large)
-    specification = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
     updating = dynamodb.update_table(TableName=table, StreamSpecification=specification)["TableDescription"]
     dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 1200})
     load(dynamodb, table, map(str, range(40)))

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from calls import make_table
 from ec2_lab import long_only
 from own_region import OwnRegion, wait_for
+from table_load import partition_map
 
 LIMITS = "partition_write_units = 100\npartition_read_units = 300\non_demand_units_max = 300\nsplit_load_s = 2\n"
 PROVISIONED = "ProvisionedThroughputExceededException"
@@ -22,6 +23,8 @@ INDEX = {
     "KeySchema": [{"AttributeName": "owner", "KeyType": "HASH"}],
     "Projection": {"ProjectionType": "ALL"},
 }
+# A table with a stream has a group for each partition.
+STREAM = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
 OWNER = [{"AttributeName": "owner", "AttributeType": "S"}]
 
 
@@ -288,7 +291,7 @@ def test_a_batch_is_processed_as_far_as_the_capacity_goes(client):
 
 
 def test_a_read_of_several_partitions_is_not_refused_by_its_own_cost(region, client):
-    table = provisioned_table(client, WarmThroughput={"WriteUnitsPerSecond": 200})
+    table = provisioned_table(client, WarmThroughput={"WriteUnitsPerSecond": 200}, StreamSpecification=STREAM)
     assert partition_count(region, table) == 2
     keys = [f"key-{n}" for n in range(20)]
     client.batch_write_item(
@@ -574,7 +577,7 @@ def enforcing_region():
 def test_the_nodes_of_an_enforcing_region_share_a_limit(enforcing_region):
     region, client = enforcing_region, enforcing_region.dynamodb()
     table = make_table(client, OnDemandThroughput={"MaxReadRequestUnits": 50})
-    assert partition_count(region, table) == 4
+    assert partition_map(region, table)["logical_partitions"] == 4
     keys = [f"key-{n}" for n in range(12)]
     assert not any(put(client, table, 40, key) for key in keys)
 

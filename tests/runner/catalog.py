@@ -40,7 +40,7 @@ PART_FOLDERS = {
 # The client tests that share a region, by the beginnings of their file names. The longest match counts.
 CLIENT_GROUPS = {
     "tables": "table backup stream global_indexes items partiql queries transaction large_pages libraries shop",
-    "partitions": "table_moves table_nodes table_split table_throughput",
+    "partitions": "table_logical table_moves table_nodes table_split table_throughput",
     "rds": "rds database",
     "replicas": "rds_accounts rds_backups rds_encryption rds_recovery rds_regions",
     "mysql": "mysql",

@@ -153,6 +153,13 @@ pub fn targets_in<'a>(region: &'a Region, target: &str, account: Option<&Account
             return Ok(named(&[leader.with_context(|| no_leader(region, &what))?]));
         }
         let leaders = Status::gather(region).leaders(&what);
+        // Only the control nodes know logical partitions.
+        if leaders.is_empty()
+            && role.contains('/')
+            && let Ok(Some(leader)) = Target::parse(role).and_then(|target| tables::leader(region, &target))
+        {
+            return Ok(named(&[leader]));
+        }
         let (host, _) = leaders.first().with_context(|| no_leader(region, &what))?;
         return Ok(named(std::slice::from_ref(host)));
     }

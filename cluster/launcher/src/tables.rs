@@ -53,6 +53,9 @@ pub struct Partitions {
     pub partitions: Vec<Partition>,
     /// The number of partitions that have been split and still exist.
     pub retired: u64,
+    /// Zero if an earlier build has responded.
+    #[serde(default)]
+    pub logical_partitions: usize,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -125,10 +128,16 @@ pub fn describe(region: &Region, target: &Target) -> Result<Vec<Partitions>> {
 
 /// Returns the leader of the target's partition, or of the table's first one.
 pub fn leader(region: &Region, target: &Target) -> Result<Option<String>> {
-    let table = describe(region, target)?.into_iter().find(|table| table.index.is_none());
-    let mut partitions = table.into_iter().flat_map(|table| table.partitions);
-    let ordinal = target.partition.unwrap_or(0);
-    Ok(partitions.find(|partition| partition.ordinal == ordinal).and_then(|partition| partition.leader))
+    let Some(table) = describe(region, target)?.into_iter().find(|table| table.index.is_none()) else {
+        return Ok(None);
+    };
+    let groups = table.partitions.len();
+    // A number beyond the groups may be that of a logical partition.
+    let ordinal = match target.partition.unwrap_or(0) as usize {
+        n if (groups..table.logical_partitions).contains(&n) => n * groups / table.logical_partitions,
+        n => n,
+    };
+    Ok(table.partitions.into_iter().nth(ordinal).and_then(|partition| partition.leader))
 }
 
 /// Starts a split of the target's partition, or of each of its partitions. Returns their groups.

@@ -66,6 +66,12 @@ pub const SERVICE_GROUPS: u32 = 9;
 
 /// From here on the region has functions, event buses and internal queues.
 pub const FUNCTIONS: u32 = 9;
+/// From here on small chunks of blobs are stored in packs.
+pub const PACKS: u32 = 9;
+/// From here on one group may carry several logical partitions of a table.
+pub const LOGICAL_PARTITIONS: u32 = 9;
+/// From here on compute-nodes send packets as datagrams, with segmentation offload.
+pub const PACKET_OFFLOAD: u32 = 9;
 
 /// The active format as this node knows it: at worst an older one, which everybody reads.
 #[derive(Debug)]

@@ -274,7 +274,14 @@ mod tests {
     fn a_node_is_needed_while_a_partition_has_no_majority_without_it() {
         let partition = Partition { replicas: ["a1", "b1", "c1"].map(str::to_owned).into(), ..Partition::default() };
         let (account, table) = ("1".to_owned(), "Music".to_owned());
-        let tables = [Partitions { account, table, index: None, partitions: vec![partition], retired: 0 }];
+        let tables = [Partitions {
+            account,
+            table,
+            index: None,
+            partitions: vec![partition],
+            retired: 0,
+            logical_partitions: 1,
+        }];
         assert_eq!(without_quorum(&tables, "a1", |_| true), None);
         assert_eq!(without_quorum(&tables, "a1", |node| node != "a1"), None);
         assert_eq!(without_quorum(&tables, "a1", |node| node != "b1").as_deref(), Some("table Music partition 0"));

@@ -41,10 +41,15 @@ pub fn format_partitions(tables: &[Partitions]) -> String {
         let index = table.index.as_ref().map(|index| format!(" index {index}")).unwrap_or_default();
         let count = table.partitions.len();
         let plural = if count == 1 { "" } else { "s" };
+        let logical = if table.logical_partitions > count {
+            format!(" ({} logical)", table.logical_partitions)
+        } else {
+            String::new()
+        };
         let retired = if table.retired == 0 { String::new() } else { format!(", {} retired", table.retired) };
         let _ = writeln!(
             out,
-            "table {}{index} of account {}: {count} partition{plural}{retired}",
+            "table {}{index} of account {}: {count} partition{plural}{logical}{retired}",
             table.table, table.account
         );
         row(

@@ -12,7 +12,7 @@ pub const GOAL_CONNECTIONS: usize = 32;
 pub enum Selection {
     /// PutItem.
     Put,
-    /// PutItem with 1, 4 and 16 partitions.
+    /// PutItem with 1, 4 and 16 partitions, and with 16 groups.
     Partitions,
     /// UpdateItem.
     Update,
@@ -59,7 +59,7 @@ impl Group {
 
 pub fn groups(args: &Args) -> Vec<Group> {
     let puts: &[Workload] = match args.selects(Selection::Partitions) {
-        true => &[Workload::Put, Workload::Put4Partitions, Workload::Put16Partitions],
+        true => &[Workload::Put, Workload::Put4Partitions, Workload::Put16Partitions, Workload::Put16Groups],
         false if args.selects(Selection::Put) => &[Workload::Put],
         false => &[],
     };

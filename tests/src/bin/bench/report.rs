@@ -21,8 +21,8 @@ const RATE_GOALS: [(Workload, Workload, Product, f64); 6] = [
     (Workload::Put, Workload::Put, Product::Etcd, 3.0),
     (Workload::Update, Workload::Update, Product::Dynalite, 2.0),
     (Workload::Update, Workload::Update, Product::Etcd, 3.0),
-    (Workload::GetStrong, Workload::GetStrong, Product::Dynalite, 4.0),
-    (Workload::Put16Partitions, Workload::Put, Product::Breakwater, 0.8),
+    (Workload::GetStrong, Workload::GetStrong, Product::Dynalite, 5.0),
+    (Workload::Put16Partitions, Workload::Put, Product::Breakwater, 0.9),
 ];
 /// Their p99 should be no worse than dynalite's.
 const TAIL_GOALS: [Workload; 2] = [Workload::Put, Workload::Update];

@@ -3,7 +3,7 @@
 use crate::etcd;
 use crate::tables::{COLLECTION_ITEMS, Items, Launcher, POLL_INTERVAL, READY_TIMEOUT, Table, call};
 use crate::workload::Workload;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use breakwater_testkit::client::{AccessKey, Client};
 use breakwater_tests::measure::cpu_us;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,6 +79,9 @@ impl Server {
                 etcd::load(self.address).await?;
             } else {
                 table.create(&mut self.client()).await?;
+                if let Table::Split(_) = table {
+                    self.launcher.as_ref().context("splitting a table needs --launcher")?.split(table)?;
+                }
                 self.check_partitions(table)?;
                 table.load(items, (0..LOADERS).map(|_| self.client()).collect()).await?;
             }

@@ -23,7 +23,10 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
     Plain,
+    /// Its throughput needs so many partitions, which may share a group.
     Partitioned(usize),
+    /// It is split into so many groups.
+    Split(usize),
     /// Has a global index on `g` that projects everything.
     Indexed,
     /// Ten times the size of a data node's block cache of 16 MiB.
@@ -42,6 +45,7 @@ impl Table {
         match self {
             Table::Plain => "bench".to_owned(),
             Table::Partitioned(count) => format!("bench-{count}-partitions"),
+            Table::Split(count) => format!("bench-{count}-groups"),
             Table::Indexed => "bench-indexed".to_owned(),
             Table::Large => "bench-large".to_owned(),
         }
@@ -52,7 +56,7 @@ impl Table {
     }
 
     pub fn partitions(self) -> usize {
-        if let Table::Partitioned(count) = self { count } else { 1 }
+        if let Table::Partitioned(count) | Table::Split(count) = self { count } else { 1 }
     }
 
     fn definition(self) -> Value {
@@ -64,7 +68,7 @@ impl Table {
             "AttributeDefinitions": [attribute("pk", "S"), attribute("sk", "N")],
         });
         match self {
-            Table::Plain | Table::Large => {}
+            Table::Plain | Table::Split(_) | Table::Large => {}
             Table::Partitioned(count) => {
                 table["WarmThroughput"] = json!({"WriteUnitsPerSecond": count * PARTITION_WRITE_UNITS});
             }
@@ -158,13 +162,25 @@ pub struct Launcher {
 }
 
 impl Launcher {
-    pub fn count_partitions(&self, table: Table) -> Result<usize> {
+    fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
         let output = Command::new(&self.program)
-            .args(["--name", &self.region_name, "status", "--json", "--table", &table.name()])
+            .args(["--name", &self.region_name])
+            .args(arguments)
             .output()
             .with_context(|| format!("failed to run {}", self.program.display()))?;
-        ensure!(output.status.success(), "status --table failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-        let status: Value = serde_json::from_slice(&output.stdout)?;
-        Ok(status["tables"][0]["partitions"].as_array().context("the status lists no partitions")?.len())
+        ensure!(output.status.success(), "{arguments:?} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(output.stdout)
+    }
+
+    /// It counts logical partitions, if the build has them.
+    pub fn count_partitions(&self, table: Table) -> Result<usize> {
+        let status: Value = serde_json::from_slice(&self.run(&["status", "--json", "--table", &table.name()])?)?;
+        let map = &status["tables"][0];
+        let groups = map["partitions"].as_array().context("the status lists no partitions")?.len();
+        Ok(map["logical_partitions"].as_u64().map_or(groups, |count| count as usize))
+    }
+
+    pub fn split(&self, table: Table) -> Result<()> {
+        (0..table.partitions().ilog2()).try_for_each(|_| self.run(&["chaos", "split", &table.name()]).map(drop))
     }
 }

@@ -15,6 +15,7 @@ pub enum Workload {
     Put,
     Put4Partitions,
     Put16Partitions,
+    Put16Groups,
     Update,
     GetStrong,
     GetEventual,
@@ -37,6 +38,7 @@ impl Workload {
             Workload::Put => "PutItem 1 KB",
             Workload::Put4Partitions => "PutItem 1 KB, 4 partitions",
             Workload::Put16Partitions => "PutItem 1 KB, 16 partitions",
+            Workload::Put16Groups => "PutItem 1 KB, 16 groups",
             Workload::Update => "UpdateItem 1 KB",
             Workload::GetStrong => "GetItem 1 KB, strong",
             Workload::GetEventual => "GetItem 1 KB, eventual",
@@ -56,6 +58,7 @@ impl Workload {
         match self {
             Workload::Put4Partitions => Table::Partitioned(4),
             Workload::Put16Partitions => Table::Partitioned(16),
+            Workload::Put16Groups => Table::Split(16),
             Workload::PutIndexed | Workload::QueryIndex => Table::Indexed,
             Workload::GetLarge | Workload::PutLarge => Table::Large,
             _ => Table::Plain,
@@ -65,7 +68,7 @@ impl Workload {
     /// The workload with which this one runs in turns and is compared.
     pub fn baseline(self) -> Option<Workload> {
         match self {
-            Workload::Put4Partitions | Workload::Put16Partitions => Some(Workload::Put),
+            Workload::Put4Partitions | Workload::Put16Partitions | Workload::Put16Groups => Some(Workload::Put),
             Workload::GetLarge => Some(Workload::GetSmall),
             Workload::PutLarge => Some(Workload::PutSmall),
             _ => None,
@@ -77,6 +80,7 @@ impl Workload {
             Workload::Put
             | Workload::Put4Partitions
             | Workload::Put16Partitions
+            | Workload::Put16Groups
             | Workload::PutIndexed
             | Workload::PutSustained
             | Workload::PutSmall
@@ -97,6 +101,7 @@ impl Workload {
             Workload::Put
             | Workload::Put4Partitions
             | Workload::Put16Partitions
+            | Workload::Put16Groups
             | Workload::PutSustained
             | Workload::PutSmall => (put, vec![keys]),
             Workload::PutLarge => (put, vec![Sequence::Random(self.table().keys())]),

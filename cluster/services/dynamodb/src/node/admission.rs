@@ -6,12 +6,14 @@ use crate::rpc::{
     IndexScan, ItemWrite, PartitionAnswer, PartitionCall, PartitionError, PartitionRequest, PartitionResponse,
     ReturnValues, ScanRead, TransactAction, TransactPart, WriteAction, WriteDone,
 };
+use crate::tables::logical::Division;
 use crate::throughput::buckets::Target;
 use crate::throughput::rules::{Limit, Usage};
 use crate::throughput::throttles::{Limited, TableThrottle};
 use breakwater_items::capacity::{read_units, transactional_read_units, write_units};
 use breakwater_items::key::{PrimaryKey, hash_of_key, partition_hash, partition_hash_of};
 use breakwater_items::size::item_size;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -23,6 +25,7 @@ pub(super) struct Admission<'a> {
     throttle: Arc<TableThrottle>,
     /// The number of the global index that the replica belongs to.
     index: Option<u32>,
+    division: Division,
 }
 
 /// Estimates the cost of a write that hasn't been evaluated.
@@ -35,7 +38,10 @@ fn estimated_units(write: &ItemWrite) -> f64 {
 
 impl<'a> Admission<'a> {
     pub(super) fn new(replica: &'a Arc<Replica>, (throttle, index): Limited) -> Self {
-        Admission { replica, throttle, index }
+        let descriptor = replica.partition.descriptor();
+        let division =
+            Division::new(descriptor.hash_start, descriptor.hash_end, throttle.table().logical_partitions(index));
+        Admission { replica, throttle, index, division }
     }
 
     pub(super) async fn answer(self, call: &PartitionCall, deadline: Instant) -> PartitionAnswer {
@@ -65,7 +71,27 @@ impl<'a> Admission<'a> {
     }
 
     fn target(&self, usage: Usage, hash: Option<u128>) -> Target {
-        Target { index: self.index, group: self.replica.group.id(), hash, usage }
+        let part = self.division.part_of(hash.unwrap_or(0));
+        Target { index: self.index, group: self.replica.group.id(), part, hash, usage }
+    }
+
+    /// A scan's page counts towards the logical partition in which it begins.
+    fn read_target(&self, request: &PartitionRequest, hash: Option<u128>) -> Target {
+        let descriptor = self.replica.partition.descriptor();
+        let position = match request {
+            PartitionRequest::Scan(scan) => scan
+                .exclusive_start
+                .as_ref()
+                .map_or(scan.hash_range.0, |start| partition_hash(&descriptor.salt, &start.key.hash)),
+            PartitionRequest::ScanIndex(scan) => {
+                let start = scan.exclusive_start.as_ref().zip(descriptor.index.as_ref());
+                let values: Option<Vec<_>> =
+                    start.and_then(|(start, index)| index.hash.iter().map(|key| start.get(&key.name)).collect());
+                values.map_or(scan.hash_range.0, |values| partition_hash_of(&descriptor.salt, values))
+            }
+            _ => hash.unwrap_or(0),
+        };
+        Target { part: self.division.part_of(position), ..self.target(Usage::Read, hash) }
     }
 
     fn hash_of_write(&self, write: &ItemWrite) -> Option<u128> {
@@ -110,7 +136,7 @@ impl<'a> Admission<'a> {
         }
         let hashes = self.hashes_of_read(request);
         let checked = hashes.iter().try_for_each(|hash| {
-            self.throttle.with(|buckets, _, now_s| buckets.check(self.target(Usage::Read, *hash), 0.0, now_s))
+            self.throttle.with(|buckets, _, now_s| buckets.check(self.read_target(request, *hash), 0.0, now_s))
         });
         checked.map_err(|limit| {
             // BatchGetItem reads the keys again one by one, and the hot ones are counted then.
@@ -160,18 +186,23 @@ impl<'a> Admission<'a> {
             });
             // An update that removes the index's key has no hash, and is checked against the first partition.
             let Some(partition) = index.partition_of(hash.unwrap_or(0)) else { continue };
-            let target = Target { index: Some(index.number), group: partition.group, hash, usage: Usage::Write };
+            let part = table.division(Some(index.number), partition).part_of(hash.unwrap_or(0));
+            let target = Target { index: Some(index.number), group: partition.group, part, hash, usage: Usage::Write };
             let checked = self.throttle.with(|buckets, _, now_s| buckets.check(target, 0.0, now_s));
             checked.map_err(|limit| self.throttle.refuse(target.index, Usage::Write, limit, 1))?;
         }
         Ok(())
     }
 
-    /// Admits writes for as long as the balance covers the estimated cost of those before them.
+    /// Admits writes for as long as the balance covers the estimated cost of those before them in their logical
+    /// partition.
     async fn answer_batch(&self, call: &PartitionCall, writes: &[ItemWrite], deadline: Instant) -> PartitionAnswer {
-        let mut pending_units = 0.0;
-        let mut admit =
-            |write| self.admit_write(write, pending_units).map(|()| pending_units += estimated_units(write)).err();
+        let mut pending_by_part = HashMap::<u32, f64>::new();
+        let mut admit = |write| {
+            let pending_units =
+                pending_by_part.entry(self.target(Usage::Write, self.hash_of_write(write)).part).or_default();
+            self.admit_write(write, *pending_units).map(|()| *pending_units += estimated_units(write)).err()
+        };
         let refusals: Vec<_> = writes.iter().map(&mut admit).collect();
         if refusals.iter().all(Option::is_none) {
             return self.replica.answer(call, deadline).await;
@@ -203,9 +234,13 @@ impl<'a> Admission<'a> {
     }
 
     fn debit_units(&self, usage: Usage, hash: Option<u128>, units: f64) {
+        self.debit_target(self.target(usage, hash), units);
+    }
+
+    fn debit_target(&self, target: Target, units: f64) {
         self.throttle.with(|buckets, _, now_s| {
-            buckets.debit_total(self.index, usage, units, now_s);
-            buckets.debit_partition(self.target(usage, hash), units, now_s);
+            buckets.debit_total(self.index, target.usage, units, now_s);
+            buckets.debit_partition(target, units, now_s);
         });
     }
 
@@ -262,7 +297,7 @@ impl<'a> Admission<'a> {
             }
             (_, Ok(PartitionResponse::Page(_) | PartitionResponse::IndexPage(_))) => {
                 let hash = self.hashes_of_read(request).pop().flatten();
-                self.debit_units(Usage::Read, hash, units_of(request, answer).read);
+                self.debit_target(self.read_target(request, hash), units_of(request, answer).read);
             }
             // The table's partition has already debited the index's total.
             (PartitionRequest::Feed(part), Ok(_)) => self.throttle.with(|buckets, _, now_s| {

@@ -110,14 +110,18 @@ impl Reading {
     }
 
     async fn read(&self, ctx: &Context, call: &Call) -> Result<Found, AwsError> {
-        let mut by_partition: BTreeMap<u64, Vec<&(PrimaryKey, Item)>> = BTreeMap::new();
+        // A logical partition that is throttled must not leave the keys of the others unprocessed.
+        let is_enforced = self.table.is_enforced(&ctx.settings.scaling);
+        let mut by_partition: BTreeMap<(u64, u32), Vec<&(PrimaryKey, Item)>> = BTreeMap::new();
         for key in &self.keys {
             let hash = partition_hash(&self.table.salt, &key.0.hash);
             let partition = self.table.partition_of(hash).ok_or_else(|| AwsError::internal("no partition"))?;
-            by_partition.entry(partition.group.0).or_default().push(key);
+            let part = if is_enforced { self.table.division(None, partition).part_of(hash) } else { 0 };
+            by_partition.entry((partition.group.0, part)).or_default().push(key);
         }
-        let chunks =
-            by_partition.iter().flat_map(|(group, keys)| keys.chunks(CALL_KEYS_MAX).map(move |keys| (*group, keys)));
+        let chunks = by_partition
+            .iter()
+            .flat_map(|((group, _), keys)| keys.chunks(CALL_KEYS_MAX).map(move |keys| (*group, keys)));
         let parts = chunks.map(|(group, keys)| async move {
             let partition = self
                 .table

@@ -72,20 +72,21 @@ pub fn requested(index: &Index, table: Billing) -> Result<IndexThroughput, AwsEr
 pub fn add_with_limits(
     table: &mut TableRecord,
     definition: GlobalIndex,
-    (throughput, limits): IndexThroughput,
+    (throughput, mut limits): IndexThroughput,
     (places, scaling): (&mut NewPartitions, &TableScaling),
     now_unix_ms: i64,
 ) -> Result<(), AwsError> {
     let is_free = |slot: &u8| !table.global_indexes.iter().any(|index| index.slot == *slot);
     let slot = SLOTS.into_iter().find(is_free).ok_or_else(|| AwsError::internal("no slot for an index"))?;
     let number = table.next_number();
+    let needed = initial_partitions(index_billing(throughput), &limits, scaling);
     table.global_indexes.push(GlobalIndexRecord {
         number,
         id: Uuid::new_v4(),
         slot,
         salt: rand::random(),
         definition,
-        partitions: places.place(initial_partitions(index_billing(throughput), &limits, scaling))?,
+        partitions: places.place_declared(needed, 1, &mut limits)?,
         status: TableStatus::Creating,
         created_unix_ms: now_unix_ms,
         throughput,

@@ -2,7 +2,8 @@
 
 use super::errors::from_meta;
 use crate::node::Context;
-use crate::tables::nodes::nodes_for_new_replicas;
+use crate::tables::limits::ThroughputLimits;
+use crate::tables::nodes::{nodes_for_new_replicas, shares_groups};
 use crate::tables::placement::{Candidate, place};
 use crate::tables::{NEXT_GROUP, PartitionRecord, Role};
 use breakwater_aws::AwsError;
@@ -17,6 +18,7 @@ pub struct NewPartitions {
     candidates: Vec<Candidate>,
     revision: u64,
     next: u64,
+    shares_groups: bool,
 }
 
 impl NewPartitions {
@@ -35,7 +37,12 @@ impl NewPartitions {
             Some(Candidate { zone: node.zone?, raft_id: node.raft_id, replicas, siblings: 0, node: node.name })
         };
         let nodes = nodes_for_new_replicas(ctx, deadline).await.map_err(from_meta)?;
-        Ok(NewPartitions { candidates: nodes.into_iter().filter_map(candidate).collect(), revision, next })
+        Ok(NewPartitions {
+            candidates: nodes.into_iter().filter_map(candidate).collect(),
+            revision,
+            next,
+            shares_groups: shares_groups(ctx),
+        })
     }
 
     /// Successive calls prefer different nodes, and different zones for their leaders.
@@ -49,6 +56,20 @@ impl NewPartitions {
             }
         }
         Ok(placed)
+    }
+
+    /// Places at least `groups_min` groups for the partitions that declared throughput needs, and records in `limits` if they
+    /// share groups.
+    pub fn place_declared(
+        &mut self,
+        needed: u32,
+        groups_min: u32,
+        limits: &mut ThroughputLimits,
+    ) -> Result<Vec<PartitionRecord>, AwsError> {
+        let groups_min = groups_min.max(1);
+        let is_shared = self.shares_groups && needed > groups_min;
+        limits.logical_partitions = if is_shared { needed } else { 0 };
+        self.place(if is_shared { groups_min } else { needed.max(groups_min) })
     }
 
     pub fn compare(&self) -> Compare {

@@ -37,6 +37,9 @@ pub struct ThroughputLimits {
     /// Whether an update has raised the declared throughput beyond the partitions. Only then do they split for it, so
     /// that tables of earlier releases don't split merely because of the upgrade.
     pub was_raised: bool,
+    /// The partitions that declared throughput has called for, if fewer groups carry them ([`super::logical`]), or else 0.
+    /// From the format `LOGICAL_PARTITIONS`.
+    pub logical_partitions: u32,
 }
 
 impl ThroughputLimits {

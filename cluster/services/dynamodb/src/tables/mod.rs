@@ -3,6 +3,7 @@
 pub mod extensible;
 mod layout_changes;
 pub mod limits;
+pub mod logical;
 pub mod nodes;
 pub mod placement;
 pub mod record;

@@ -119,6 +119,20 @@ pub fn has_choice(nodes: &Nodes) -> bool {
     nodes.values().map(|node| &node.zone).collect::<BTreeSet<_>>().len() < nodes.len()
 }
 
+/// Whether a zone has several data nodes, so that further groups can use other nodes.
+pub fn has_spare_nodes(ctx: &Context) -> bool {
+    let zones: Vec<_> = ctx.dynamo_nodes().into_iter().filter_map(|node| node.zone).collect();
+    zones.iter().collect::<BTreeSet<_>>().len() < zones.len()
+}
+
+/// Whether declared throughput gets [logical partitions](super::logical) instead of groups. An operator who has
+/// switched splits by load on gets groups.
+pub fn shares_groups(ctx: &Context) -> bool {
+    ctx.settings.formats.active() >= breakwater_types::formats::LOGICAL_PARTITIONS
+        && ctx.settings.scaling.split_by_load != Some(true)
+        && !has_spare_nodes(ctx)
+}
+
 /// Returns the best nodes of each zone. A draining or unreachable node is among them only if its zone has no better.
 pub(crate) async fn nodes_for_new_replicas(ctx: &Context, deadline: Instant) -> Result<Vec<NodeRecord>, MetaError> {
     if !has_choice(&with_states(ctx, [])) {

@@ -1,7 +1,8 @@
 //! Where a new table's replicas stand: pure.
 //!
 //! Each partition has one replica in each zone. The nodes of a zone take turns, starting with the one that holds
-//! fewest; preferred leaders are spread in turn over the zones, and within a zone go where the replica is.
+//! fewest; preferred leaders are spread in turn over the zones, and within a zone go where the replica is. While each
+//! zone has one node, one of them leads all partitions of a table, so that its requests needn't be forwarded.
 
 use super::record::{PartitionRecord, Replica};
 use breakwater_types::{GroupId, NodeName, RaftNodeId, Zone};
@@ -56,6 +57,7 @@ pub fn place(
     }
     // With more than three zones, the emptiest three serve.
     let mut zones: Vec<Vec<Candidate>> = zones.into_values().collect();
+    let has_one_leader = zones.iter().all(|zone| zone.len() == 1);
     Ok(ranges(count)
         .into_iter()
         .enumerate()
@@ -72,7 +74,9 @@ pub fn place(
                 })
                 .collect();
             replicas.sort_by(|a, b| a.zone.cmp(&b.zone));
-            let turn = (first_group as usize + n) % replicas.len().max(1);
+            // Tables of one size take turns, whatever that size is.
+            let turn = if has_one_leader { first_group / u64::from(count.max(1)) } else { first_group + n as u64 };
+            let turn = turn as usize % replicas.len().max(1);
             replicas.rotate_left(turn);
             PartitionRecord { group: GroupId(first_group + n as u64), hash_start, hash_end, replicas }
         })
@@ -115,6 +119,16 @@ mod tests {
         assert_ne!(placed[0].replicas[0].zone, placed[1].replicas[0].zone);
     }
 
+    #[test]
+    fn tables_take_turns_when_each_zone_has_one_node() {
+        let leaders = [10, 13, 16].map(|first| {
+            let placed = place(candidates(&[1, 1, 1]), 3, first).unwrap();
+            assert!(placed.iter().all(|partition| partition.replicas[0] == placed[0].replicas[0]));
+            placed[0].replicas[0].node.clone()
+        });
+        assert_eq!(std::collections::BTreeSet::from(leaders).len(), 3);
+    }
+
     proptest! {
         #[test]
         fn ranges_cover_everything_once_and_replicas_spread(
@@ -137,7 +151,9 @@ mod tests {
                     *held.entry(r.node.clone()).or_default() += 1;
                 }
             }
-            if nodes.len() == 3 {
+            if nodes == [1, 1, 1] {
+                prop_assert_eq!(leaders.len(), 1);
+            } else if nodes.len() == 3 {
                 let most = leaders.values().max().unwrap();
                 let least = if leaders.len() == 3 { *leaders.values().min().unwrap() } else { 0 };
                 prop_assert!(most - least <= 1, "{:?}", leaders);

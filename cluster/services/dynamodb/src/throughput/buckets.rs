@@ -24,9 +24,20 @@ pub type Tokens = Vec<(BucketId, f64)>;
 pub struct Target {
     pub index: Option<u32>,
     pub group: GroupId,
+    /// The number of the group's logical partition.
+    pub part: u32,
     /// The hash of the partition key. A scan has none.
     pub hash: Option<u128>,
     pub usage: Usage,
+}
+
+impl Target {
+    fn partition_bucket(self) -> BucketKind {
+        match self.part {
+            0 => BucketKind::Partition(self.group),
+            part => BucketKind::Logical(self.group, part),
+        }
+    }
 }
 
 struct Entry {
@@ -84,10 +95,10 @@ impl Buckets {
 
     /// Returns the limit that refuses a request. `pending_units` were admitted before it, and aren't debited yet.
     pub fn check(&mut self, target: Target, pending_units: f64, now_s: f64) -> Result<(), Limit> {
-        let Target { index, group, hash, usage } = target;
+        let Target { index, hash, usage, .. } = target;
         self.used_s = now_s;
         let total = (BucketKind::Total(usage), pending_units);
-        let partition = (BucketKind::Partition(group), self.rules.partition_tokens(usage, pending_units));
+        let partition = (target.partition_bucket(), self.rules.partition_tokens(usage, pending_units));
         for (kind, pending) in [total, partition].into_iter().chain(hash.map(|hash| (BucketKind::Key(hash), 0.0))) {
             let id = BucketId { index, kind };
             let Some((limit, rate)) = self.rules.rate(id) else { continue };
@@ -111,7 +122,8 @@ impl Buckets {
     }
 
     /// Debits the limit of a partition, and that of the key.
-    pub fn debit_partition(&mut self, Target { index, group, hash, usage }: Target, units: f64, now_s: f64) {
+    pub fn debit_partition(&mut self, target: Target, units: f64, now_s: f64) {
+        let Target { index, hash, usage, .. } = target;
         let id = |kind| BucketId { index, kind };
         let mut tokens = self.rules.partition_tokens(usage, units);
         if let Some(hash) = hash
@@ -122,7 +134,7 @@ impl Buckets {
             tokens = tokens.min(self.balance(id(BucketKind::KeyShare(hash)), rate, now_s).max(0.0));
             self.debit(id(BucketKind::KeyShare(hash)), tokens, now_s);
         }
-        self.debit(id(BucketKind::Partition(group)), tokens, now_s);
+        self.debit(id(target.partition_bucket()), tokens, now_s);
     }
 
     pub fn is_active(&self, now_s: f64) -> bool {
@@ -211,7 +223,7 @@ mod tests {
     }
 
     fn target(usage: Usage, hash: u128) -> Target {
-        Target { index: None, group: GroupId(7), hash: Some(hash), usage }
+        Target { index: None, group: GroupId(7), part: 0, hash: Some(hash), usage }
     }
 
     /// The first node is the holder.
@@ -273,6 +285,7 @@ mod tests {
         assert_eq!(cluster.request(0, target(Usage::Read, 1), 150.0), Ok(()));
         assert_eq!(cluster.request(0, target(Usage::Write, 2), 50.0), Ok(()));
         assert_eq!(cluster.request(0, target(Usage::Read, 3), 1.0), Err(Limit::Partition));
+        assert_eq!(cluster.request(0, Target { part: 1, ..target(Usage::Read, 4) }, 1.0), Ok(()));
         assert_eq!(cluster.request(0, Target { group: GroupId(8), ..target(Usage::Read, 3) }, 1.0), Ok(()));
     }
 

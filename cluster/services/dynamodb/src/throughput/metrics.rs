@@ -89,7 +89,11 @@ impl ThroughputMetrics {
                 // The writes of an index count towards its total at the table's partitions.
                 let is_total = usage == Usage::Read || index.is_none() || group.is_none();
                 let total = is_total.then_some((BucketKind::Total(usage), units));
-                let tokens = buckets.rules.partition_tokens(usage, units);
+                // Consumption isn't measured by hash, so it counts as spread evenly over a group's logical partitions.
+                let parts = group
+                    .and_then(|group| table.find(group))
+                    .map_or(1, |(_, record)| table.division(index, record).count);
+                let tokens = buckets.rules.partition_tokens(usage, units) / f64::from(parts);
                 for (kind, tokens) in total.into_iter().chain(group.map(|group| (BucketKind::Partition(group), tokens)))
                 {
                     if let Some((limit, excess)) = buckets.observe(BucketId { index, kind }, tokens, interval_s, now_s)

@@ -57,6 +57,8 @@ pub enum BucketKind {
     Key(u128),
     /// How much of that is debited from its partition.
     KeyShare(u128),
+    /// A further logical partition of a group, whose first is `Partition`. From the format `LOGICAL_PARTITIONS`.
+    Logical(GroupId, u32),
 }
 
 impl BucketId {
@@ -126,7 +128,7 @@ impl Rules {
                 let total = self.totals.iter().find(|total| (total.0, total.1) == (id.index, usage));
                 total.map(|(_, _, limit, rate)| (*limit, *rate))
             }
-            BucketKind::Partition(_) => of_partition(Limit::Partition, 1.0),
+            BucketKind::Partition(_) | BucketKind::Logical(..) => of_partition(Limit::Partition, 1.0),
             BucketKind::Key(_) => of_partition(Limit::Key, 1.0),
             BucketKind::KeyShare(_) => of_partition(Limit::Key, KEY_SHARE),
         }

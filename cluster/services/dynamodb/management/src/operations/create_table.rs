@@ -214,10 +214,13 @@ pub async fn create_with(
         None => None,
     };
     let key = tables::key(&call.scope, &name);
-    let count = initial_partitions(billing, &limits, scaling).max(ctx.settings.partitions_min);
+    let needed = initial_partitions(billing, &limits, scaling);
+    // A stream has a shard for each group, and its consumers should meet as many as at AWS.
+    let groups_min = ctx.settings.partitions_min.max(if view.is_some() { needed } else { 1 });
     let deadline = Instant::now() + Duration::from_secs(8);
     loop {
         let mut places = NewPartitions::begin(ctx, deadline).await?;
+        let mut limits = limits.clone();
         let mut table = TableRecord {
             scope: (*call.scope).clone(),
             name: name.clone(),
@@ -225,7 +228,7 @@ pub async fn create_with(
             salt: rand::random(),
             schema: schema.clone(),
             attributes: attributes.clone(),
-            partitions: places.place(count)?,
+            partitions: places.place_declared(needed, groups_min, &mut limits)?,
             status: TableStatus::Creating,
             created_unix_ms: call.clock.unix_ms(),
             billing,
@@ -245,7 +248,7 @@ pub async fn create_with(
             retired: Vec::new(),
             moves: Vec::new(),
             recovery: None,
-            limits: limits.clone(),
+            limits,
             is_encrypting: false,
             pending: Default::default(),
         };

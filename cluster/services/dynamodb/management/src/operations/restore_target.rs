@@ -240,7 +240,8 @@ impl Plan {
     ) -> Result<Option<Value>, AwsError> {
         let mut table = self.table.clone();
         let count = initial_partitions(table.billing, &table.limits, &ctx.settings.scaling);
-        table.partitions = places.place(count.max(ctx.settings.partitions_min).max(partitions_for(ctx, bytes)))?;
+        let groups_min = ctx.settings.partitions_min.max(partitions_for(ctx, bytes));
+        table.partitions = places.place_declared(count, groups_min, &mut table.limits)?;
         (restore.table, restore.begun_unix_ms) = (table.id, table.created_unix_ms);
         if ctx.settings.formats.active() >= SPLITS {
             (restore.indexes, restore.has_planned_indexes) = (self.indexes.clone(), true);

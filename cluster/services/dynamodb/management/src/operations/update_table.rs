@@ -269,7 +269,8 @@ pub async fn change_named(
         edit(&mut changed, places.as_mut())?;
         super::admission::admit(call, Some(&table), &changed, &[]).await?;
         if ctx.settings.formats.active() >= breakwater_types::formats::SPLITS {
-            crate::splitting::mark_raised_throughput(&table, &mut changed, &ctx.settings.scaling);
+            let shares_groups = tables::nodes::shares_groups(ctx);
+            crate::splitting::mark_raised_throughput(&table, &mut changed, &ctx.settings.scaling, shares_groups);
         }
         if ctx.settings.formats.active() >= breakwater_types::formats::INTEGRITY {
             changed.mark_pending(&table);

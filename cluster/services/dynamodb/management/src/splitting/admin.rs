@@ -82,12 +82,17 @@ impl SplitRequest {
 
     /// Halves the requested partitions.
     fn plans(&self, table: &TableRecord) -> Result<(Vec<SplitPlan>, Obstacles), String> {
-        let map = table.map(self.index_in(table)?).unwrap_or_default();
-        if let Some(ordinal) = self.partition.filter(|ordinal| *ordinal >= map.len()) {
+        let index = self.index_in(table)?;
+        let map = table.map(index).unwrap_or_default();
+        // A number beyond the groups may be that of a logical partition.
+        let logical: usize = map.iter().map(|one| table.division(index, one).count as usize).sum();
+        let requested =
+            self.partition.map(|n| if (map.len()..logical).contains(&n) { n * map.len() / logical } else { n });
+        if let Some(ordinal) = requested.filter(|ordinal| *ordinal >= map.len()) {
             return Err(format!("partition {ordinal} doesn't exist: the last one is {}", map.len().saturating_sub(1)));
         }
         let (mut plans, mut obstacles) = (Vec::new(), Vec::new());
-        for (ordinal, partition) in map.iter().enumerate().filter(|(n, _)| self.partition.is_none_or(|p| p == *n)) {
+        for (ordinal, partition) in map.iter().enumerate().filter(|(n, _)| requested.is_none_or(|p| p == *n)) {
             let lower_end = partition.hash_start.midpoint(partition.hash_end);
             match splittable(table, partition.group) {
                 Ok(_) => plans.push(SplitPlan { parent: partition.group, lower_end, reason: SplitReason::Request }),

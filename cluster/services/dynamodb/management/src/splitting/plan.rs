@@ -119,7 +119,12 @@ pub async fn start_splits(
     let mut new = NewPartitions::begin(ctx, deadline).await?;
     let mut table = table.clone();
     for plan in plans {
-        let children = [new.place(1)?, new.place(1)?].concat();
+        let mut children = [new.place(1)?, new.place(1)?].concat();
+        // Without spare nodes, one node leads all partitions of a table.
+        let leader = table.find(plan.parent).and_then(|(_, parent)| parent.replicas.first());
+        if let Some(leader) = leader.filter(|_| !tables::nodes::has_spare_nodes(ctx)) {
+            children.iter_mut().for_each(|child| child.replicas.sort_by_key(|replica| replica.node != leader.node));
+        }
         let children = children.try_into().map_err(|_| AwsError::internal("a split needs two children"))?;
         add_split(&mut table, *plan, children, ctx.settings.clock.unix_ms()).map_err(AwsError::internal)?;
     }

@@ -2,6 +2,7 @@
 
 use super::plan::{SplitPlan, room_for_splits, splittable};
 use breakwater_dynamodb::node::{PartitionLoad, PartitionSize};
+use breakwater_dynamodb::tables::logical::Division;
 use breakwater_dynamodb::tables::{Billing, PartitionRecord, SplitReason, TableRecord};
 use breakwater_types::{GroupId, TableScaling};
 use std::cmp::Reverse;
@@ -30,6 +31,30 @@ pub struct Observed<'l> {
 
 pub fn is_busy(load: &PartitionLoad, scaling: &TableScaling) -> bool {
     load.share_of_limits(scaling) > BUSY_SHARE
+}
+
+/// The busy logical partitions of a busy group. They are estimated from few samples, so only one that stays busy counts.
+pub fn busy_parts(load: &PartitionLoad, division: Division, scaling: &TableScaling) -> Vec<u32> {
+    let mut shares = vec![0.0; division.count as usize];
+    load.samples(scaling).for_each(|(hash, share)| shares[division.part_of(hash) as usize] += share);
+    (0..division.count).filter(|part| division.count == 1 || shares[*part as usize] > BUSY_SHARE).collect()
+}
+
+/// Returns the hash that divides the load of a busy logical partition. If none can be divided, or none has enough
+/// samples, it halves the group, which changes no limit and doubles the samples of each.
+fn busy_median(
+    load: &PartitionLoad,
+    partition: &PartitionRecord,
+    division: Division,
+    scaling: &TableScaling,
+) -> Option<u128> {
+    busy_parts(load, division, scaling)
+        .into_iter()
+        .find_map(|part| {
+            let (hash_start, hash_end) = division.range(part).into_inner();
+            median_of(load, &PartitionRecord { hash_start, hash_end, ..partition.clone() }, scaling)
+        })
+        .or_else(|| division.middle())
 }
 
 /// Whether splitting a busy partition gains anything: other nodes to use, or higher limits.
@@ -74,6 +99,7 @@ pub fn decide<'l>(
         let mut others = Vec::new();
         for partition in partitions {
             let observed = observe(partition.group);
+            let division = table.division(index, partition);
             let plan = |reason, lower_end| SplitPlan { parent: partition.group, lower_end, reason };
             let is_ready = || !observed.must_wait && splittable(table, partition.group).is_ok();
             let range = partition.hash_start..partition.hash_end;
@@ -82,10 +108,16 @@ pub fn decide<'l>(
             if let Some(lower_end) = middle.filter(|_| observed.size.bytes > scaling.split_bytes && is_ready()) {
                 large.push((observed.size.bytes, plan(SplitReason::Size, lower_end)));
                 count += 1;
-            } else if let Some(lower_end) = load.and_then(|(load, _)| median_of(load, partition, scaling))
+            } else if let Some(lower_end) = load.and_then(|(load, _)| busy_median(load, partition, division, scaling))
                 && is_ready()
             {
                 busy.push(plan(SplitReason::Load, lower_end));
+                count += 1;
+            } else if let Some(lower_end) = division
+                .middle()
+                .filter(|_| has_spare_nodes && count < table.logical_partitions(index) as usize && is_ready())
+            {
+                declared.push(plan(SplitReason::Throughput, lower_end));
                 count += 1;
             } else {
                 others.push((partition, observed.must_wait));
@@ -124,8 +156,14 @@ fn partitions_required(table: &TableRecord, index: Option<u32>, scaling: &TableS
     if was_raised { table.partitions_needed(index, scaling) as usize } else { 1 }
 }
 
-/// Marks the table and the global indexes whose declared throughput an update has raised beyond their partitions.
-pub fn mark_raised_throughput(before: &TableRecord, after: &mut TableRecord, scaling: &TableScaling) {
+/// Marks the table and the global indexes whose declared throughput an update has raised beyond their partitions. With
+/// `shares_groups` they get logical partitions, except for a table with a stream, whose shards should split.
+pub fn mark_raised_throughput(
+    before: &TableRecord,
+    after: &mut TableRecord,
+    scaling: &TableScaling,
+    shares_groups: bool,
+) {
     let declared = |table: &TableRecord, index| {
         let (billing, limits) = table.throughput_of(index)?;
         let (read_units, write_units) = match billing {
@@ -137,9 +175,15 @@ pub fn mark_raised_throughput(before: &TableRecord, after: &mut TableRecord, sca
     for index in before.global_indexes.iter().map(|index| Some(index.number)).chain([None]) {
         let (Some(old), Some(new)) = (declared(before, index), declared(after, index)) else { continue };
         let is_raised = old.into_iter().zip(new).any(|(old, new)| new > old);
-        if is_raised && after.partitions_needed(index, scaling) as usize > after.map(index).map_or(0, <[_]>::len) {
+        let needed = after.partitions_needed(index, scaling);
+        if is_raised && needed as usize > after.map(index).map_or(0, <[_]>::len) {
+            let is_shared = shares_groups && (index.is_some() || after.stream().is_none());
             let index = after.global_indexes.iter_mut().find(|candidate| Some(candidate.number) == index);
-            index.map_or(&mut after.limits, |index| &mut index.limits).was_raised = true;
+            let limits = index.map_or(&mut after.limits, |index| &mut index.limits);
+            limits.was_raised = !is_shared;
+            if is_shared {
+                limits.logical_partitions = limits.logical_partitions.max(needed);
+            }
         }
     }
 }

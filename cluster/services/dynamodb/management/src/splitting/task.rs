@@ -1,15 +1,16 @@
 //! The task that plans splits and removes retired partitions.
 
 use super::plan::{SplitPlan, start_splits};
-use super::policy::{Observed, decide, is_busy};
+use super::policy::{Observed, busy_parts, decide, is_busy};
 use super::retirement::{removable_unix_ms, remove_expired};
 use crate::states::delete_reports;
 use breakwater_dynamodb::node::Context;
+use breakwater_dynamodb::tables::nodes::has_spare_nodes;
 use breakwater_dynamodb::tables::{self, TableRecord};
 use breakwater_meta::{Compare, Mirror, Op, Txn};
 use breakwater_resources::{Pass, Task, TaskError};
 use breakwater_types::{GroupId, formats};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,10 +37,11 @@ struct Backoff {
 /// What the task has observed in this term. A new leader starts again, which only delays or hastens a split.
 #[derive(Debug, Default)]
 pub struct History {
-    /// The revisions of the tables and the reports after a pass that found nothing to wait for.
-    idle_at: Option<(u64, u64)>,
+    /// The revisions of the tables and the reports, and whether nodes were spare, after a pass that found nothing to wait for.
+    idle_at: Option<(u64, u64, bool)>,
     next_removal_unix_ms: Option<i64>,
-    busy_since: HashMap<GroupId, Instant>,
+    /// By group, and by the number of its logical partition.
+    busy_since: HashMap<GroupId, HashMap<u32, Instant>>,
     /// The parents of the splits in progress.
     splitting: HashSet<GroupId>,
     backoffs: HashMap<GroupId, Backoff>,
@@ -78,24 +80,39 @@ impl Task for SplitTask {
 
     async fn run_once(&self, pass: &Pass, history: &mut History) -> Result<(), TaskError> {
         let ctx = &*self.context;
-        let revisions = (ctx.tables.revision(), ctx.stats.mirror().revision());
+        let has_spare_nodes = has_spare_nodes(ctx);
+        let revisions = (ctx.tables.revision(), ctx.stats.mirror().revision(), has_spare_nodes);
         let is_removal_due = history.next_removal_unix_ms.is_some_and(|time| time <= ctx.settings.clock.unix_ms());
         if ctx.settings.formats.active() < formats::SPLITS || history.idle_at == Some(revisions) && !is_removal_due {
             return Ok(());
         }
         let (tables, loads, now) = (ctx.all_tables(), ctx.stats.loads(), Instant::now());
         history.observe_splits(tables.iter().map(|(_, table)| &**table), now);
-        let busy = loads.iter().filter(|(_, load)| is_busy(load, &ctx.settings.scaling));
-        let since = |group| history.busy_since.get(group).copied().unwrap_or(now);
-        history.busy_since = busy.map(|(group, _)| (*group, since(group))).collect();
+        let division = |group| {
+            tables
+                .iter()
+                .find_map(|(_, table)| table.find(group).map(|(place, record)| table.division(place.index, record)))
+        };
+        let previous = std::mem::take(&mut history.busy_since);
+        for (group, load) in loads.iter().filter(|(_, load)| is_busy(load, &ctx.settings.scaling)) {
+            for part in
+                division(*group).into_iter().flat_map(|division| busy_parts(load, division, &ctx.settings.scaling))
+            {
+                let since = previous.get(group).and_then(|parts| parts.get(&part)).unwrap_or(&now);
+                history.busy_since.entry(*group).or_default().insert(part, *since);
+            }
+        }
         history.next_removal_unix_ms = None;
 
-        let (mut is_idle, has_spare_nodes) = (history.busy_since.is_empty(), has_spare_nodes(ctx));
+        let mut is_idle = history.busy_since.is_empty();
         let (scaling, now_unix_ms) = (&ctx.settings.scaling, ctx.settings.clock.unix_ms());
         for (revision, table) in &tables {
             let observe = |group| Observed {
                 size: ctx.stats.size(group),
-                busy: history.busy_since.get(&group).and_then(|since| Some((loads.get(&group)?, now - *since))),
+                busy: history
+                    .busy_since
+                    .get(&group)
+                    .and_then(|parts| Some((loads.get(&group)?, now - *parts.values().min()?))),
                 must_wait: history.is_backing_off(group, now),
             };
             let mut plans = decide(table, observe, scaling, has_spare_nodes);
@@ -123,12 +140,6 @@ impl Task for SplitTask {
         history.idle_at = is_idle.then_some(revisions);
         Ok(())
     }
-}
-
-/// Whether a zone has several data nodes, so that the children of a split can use other nodes than their parent.
-fn has_spare_nodes(ctx: &Context) -> bool {
-    let zones: Vec<_> = ctx.dynamo_nodes().into_iter().filter_map(|node| node.zone).collect();
-    zones.iter().collect::<BTreeSet<_>>().len() < zones.len()
 }
 
 impl SplitTask {

@@ -1,7 +1,7 @@
 //! Tests of the decisions to split partitions and to remove retired ones.
 
 use super::plan::{GROUPS_MAX, Obstacle, SplitPlan, add_split, splittable};
-use super::policy::{Observed, TABLE_SPLITS_MAX, decide, is_busy, mark_raised_throughput, median_of};
+use super::policy::{Observed, TABLE_SPLITS_MAX, busy_parts, decide, is_busy, mark_raised_throughput, median_of};
 use super::retirement::remove_expired;
 use super::task::History;
 use breakwater_dynamodb::node::{PartitionLoad, PartitionSize, Rate, ReplicaLoad};
@@ -185,7 +185,7 @@ fn declared_throughput_splits_only_when_it_is_raised() {
     let updated = |change: &dyn Fn(&mut TableRecord)| {
         let mut table = stored.clone();
         change(&mut table);
-        mark_raised_throughput(&stored, &mut table, &scaling);
+        mark_raised_throughput(&stored, &mut table, &scaling, false);
         decide_idle(&table)
     };
     let split = |parent| [SplitPlan { parent, lower_end: MIDDLE, reason: SplitReason::Throughput }];
@@ -194,6 +194,30 @@ fn declared_throughput_splits_only_when_it_is_raised() {
     assert_eq!(updated(&|table| table.billing = provisioned(3_001)), split(FIRST));
     assert_eq!(updated(&|table| table.limits.warm_write_units = Some(4_000)), split(FIRST));
     assert_eq!(updated(&|table| table.global_indexes[0].throughput = Some((1, 1_000))), split(GroupId(50)));
+}
+
+#[test]
+fn logical_partitions_become_groups_only_with_spare_nodes() {
+    let scaling = TableScaling::default();
+    let stored = table();
+    let mut raised =
+        TableRecord { billing: Billing::Provisioned { read_units: 1, write_units: 4_500 }, ..stored.clone() };
+    mark_raised_throughput(&stored, &mut raised, &scaling, true);
+    assert_eq!(raised.logical_partitions(None), 5);
+    assert_eq!(decide(&raised, |_| Observed::default(), &scaling, false), []);
+    while let Some(plan) = decide_idle(&raised).pop() {
+        start(&mut raised, plan);
+        finish(&mut raised, plan.parent);
+    }
+    assert_eq!(raised.partitions.len(), 5);
+}
+
+#[test]
+fn a_group_is_busy_only_if_one_of_its_logical_partitions_is() {
+    let scaling = TableScaling::default();
+    let division = logical::Division::new(0, u128::MAX, 4);
+    assert!(busy_parts(&writes(2_000.0, (0..64).map(|n| n << 122)), division, &scaling).is_empty());
+    assert_eq!(busy_parts(&writes(900.0, 0..64), division, &scaling), [0]);
 }
 
 #[test]

@@ -51,6 +51,7 @@ pub(super) fn describe(ctx: &Context, table: &TableRecord, loads: &Loads) -> Vec
             "table": table.name,
             "index": index.map(|index| &index.definition.name),
             "partitions": partitions.iter().enumerate().map(partition).collect::<Vec<_>>(),
+            "logical_partitions": partitions.iter().map(|one| table.division(number, one).count).sum::<u32>(),
             "retired": table.retired.iter().filter(|retired| retired.index == number).count(),
         })
     })

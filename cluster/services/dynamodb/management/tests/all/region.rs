@@ -269,7 +269,8 @@ impl Region {
         let until = patience() + PATIENCE;
         loop {
             let led = |groups: &Arc<Groups>| groups.all().iter().filter(|group| group.is_leader()).count();
-            let led: Vec<usize> = self.groups[1..].iter().map(led).collect();
+            let mut led: Vec<usize> = self.groups[1..].iter().map(led).collect();
+            led.sort_unstable();
             if led == counts {
                 return;
             }

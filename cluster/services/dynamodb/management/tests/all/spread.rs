@@ -1,4 +1,4 @@
-//! Leaders are spread evenly over zones, whoever was quickest to be elected.
+//! With one data node in each zone, one of them leads all of a table's partitions, whichever was elected first.
 
 use crate::region::Region;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 const PARTITIONS: u32 = 9;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_zone_comes_to_lead_as_many_partitions() -> anyhow::Result<()> {
+async fn one_node_comes_to_lead_all_partitions_of_a_table() -> anyhow::Result<()> {
     let region = Region::start(PARTITIONS).await?;
     region
         .create(json!({
@@ -16,7 +16,7 @@ async fn each_zone_comes_to_lead_as_many_partitions() -> anyhow::Result<()> {
             "BillingMode": "PAY_PER_REQUEST",
         }))
         .await;
-    region.until_led(&[3, 3, 3]).await;
+    region.until_led(&[0, 0, 9]).await;
     for n in 0..50 {
         region.done("PutItem", json!({"TableName": "spread", "Item": {"pk": {"S": format!("{n}")}}})).await;
     }
