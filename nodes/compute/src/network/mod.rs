@@ -37,6 +37,7 @@ mod ruleset;
 mod services;
 mod sockets;
 mod splice;
+mod tun_device;
 mod tunnel;
 
 pub use clients::{REGION_CA, client_variables, environment_files, environment_variables, read_ca};
@@ -107,13 +108,18 @@ pub struct State {
 /// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
 pub fn check() -> Vec<Result<()>> {
     let programs = [find_program("ip", "iproute2"), find_program("nft", "nftables")].map(|found| found.map(drop));
-    programs.into_iter().chain([tunnel::open_device().map(drop)]).collect()
+    programs.into_iter().chain([tun_device::open_device().map(drop)]).collect()
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.
 pub async fn run(host: Arc<Host>) -> Result<()> {
     let handler = Arc::new(tunnel::PeerHandler(host.clone()));
     host.peers.transport.register(Kind::Packets, &[NodeKind::Compute], handler);
+    host.peers.transport.register_datagrams(
+        Kind::Packets,
+        &[NodeKind::Compute],
+        tunnel::datagram_handler(host.clone()),
+    );
     tokio::try_join!(
         reconcile_routers(&host),
         machine::reconcile_public_addresses(&host),

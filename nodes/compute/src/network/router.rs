@@ -7,7 +7,7 @@ use super::guest::{self, MTU, Redirects};
 use super::plan::{HostPlan, Member, Owner, VpcKey, VpcPlan, ipv4};
 use super::services::{PROXY, SERVICE_ADDRESSES};
 use super::splice::Connections;
-use super::tunnel::{DEVICE, Tunnel};
+use super::tun_device::{DEVICE, Tunnel};
 use super::{flow_logs, public, ruleset, services};
 use crate::host::Host;
 use crate::sandbox::NetNamespace;

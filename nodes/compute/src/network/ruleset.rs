@@ -2,7 +2,7 @@
 
 use super::plan::{Member, Owner, VpcPlan, nth_address};
 use super::services::{PROXY, SERVICE_ADDRESSES};
-use super::tunnel::DEVICE;
+use super::tun_device::DEVICE;
 use super::{acls, disruptions, faults};
 use breakwater_compute_contract::firewall::{ICMP, TCP, UDP, port_range};
 use breakwater_compute_contract::networks::{Peer, RESOLVER_ADDRESS};
