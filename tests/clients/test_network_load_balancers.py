@@ -3,9 +3,14 @@
 import contextlib
 import datetime
 import json
+import os
+import random
 import re
 import socket
 import ssl
+import struct
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from balancer_traffic import (
@@ -117,6 +122,35 @@ def test_without_security_groups_it_forwards_connections_of_any_client(site, bal
     poll("a client to keep its target", lambda: len({greeter(balancer.address, port) for _ in range(12)}) == 1)
     assert {greeter(balancer.address, port, f"127.1.2.{n}") for n in range(1, 41)} == set(site.addresses)
     set_attributes(balancer, {"load_balancing.cross_zone.enabled": "false"})
+
+
+def test_haproxy_gets_the_connections_and_a_reset_of_one_harms_no_other(site, balancer):
+    """Half of the connections cross zones, in packets that are larger than the MTU."""
+    group = tcp_group(site, instances=site.instances[:1])
+    site.set_attributes(group, {"load_balancing.cross_zone.enabled": "true"})
+    port = listen(balancer, group)["Port"]
+    site.wait_for_states(group, "healthy")
+    wait_for_greeters(balancer, port, site.addresses[:1])
+
+    def is_handed_over():
+        with echoing(balancer, port):
+            command = ["ss", "--tcp", "--numeric", "--processes", "src", f"{balancer.address}:{port}"]
+            return "haproxy" in subprocess.run(command, check=True, capture_output=True, text=True).stdout
+
+    def exchange(number):
+        data = random.Random(number).randbytes(60_000)
+        with echoing(balancer, port) as (connection, reader):
+            if number % 2:
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                return
+            connection.sendall(data)
+            assert reader.read(len(data)) == data
+
+    # Only root sees the descriptors of HAProxy's user.
+    if os.geteuid() == 0:
+        poll("a connection in HAProxy", is_handed_over)
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(exchange, range(200)))
 
 
 def test_security_groups_admit_clients(site):

@@ -83,6 +83,8 @@ pub struct NodeSockets {
 
 impl NodeSockets {
     pub const FILE: &str = "edge.sock";
+    /// Through this socket the edge passes HAProxy the connections themselves. Nodes of earlier builds lack it.
+    pub const HANDOVER_FILE: &str = "handover.sock";
 }
 
 pub fn read_names(view: &View) -> Vec<DnsName> {

@@ -4,6 +4,8 @@
 //! - `accept` receives a connection from that socket, together with its lifeline, the end of a pipe. The lifeline is
 //!   closed when the connection is closed or the process exits, which notifies the sender.
 //! - `getsockname` returns the server's own address, as it would for a proxied connection.
+//! - Alternatively ([`SOCKET`]), `accept` on one of the server's Unix sockets returns the connection that its peer sends.
+//!   The accepted socket is then the lifeline.
 //! - With a lease ([`LEASE`]) reads and writes on such a connection fail once the lease has expired.
 //!
 //! All other calls go to the C library. This code neither allocates nor locks, because servers fork, and signal
@@ -12,7 +14,7 @@
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::mem::{size_of, transmute};
 use core::ptr::null_mut;
-use core::sync::atomic::{AtomicI32, AtomicPtr, AtomicU64, Ordering};
+use core::sync::atomic::{AtomicI32, AtomicPtr, AtomicU16, AtomicU64, Ordering};
 
 /// The address to bind, and that of the server, each as an IPv4 address and a port in twelve hexadecimal digits; then
 /// the socket's name.
@@ -20,6 +22,12 @@ const CONFIG: &CStr = c"BREAKWATER_HANDOVER";
 /// The path of a file with the lease's deadline, in milliseconds of the boot clock, followed by its bitwise inverse.
 /// The two match except during a write.
 const LEASE: &CStr = c"BREAKWATER_LEASE";
+/// The beginning of the path with which the server binds a Unix stream socket.
+const SOCKET: &CStr = c"BREAKWATER_HANDOVER_SOCKET";
+/// The server waits this long for a connection that is sent right after connecting. A later sender has to proxy it.
+const SENDER_TIMEOUT_MS: c_int = 10;
+/// Connections with a higher descriptor are proxied, so that lifelines don't use up a server's descriptors.
+const SOCKET_DESCRIPTOR_MAX: c_int = 900;
 const CONNECTIONS_MAX: usize = 1 << 16;
 const DIGITS: usize = 12;
 const LEASE_READ_ATTEMPTS_MAX: u32 = 1_000;
@@ -40,6 +48,9 @@ const SOL_SOCKET: c_int = 1;
 const SO_DOMAIN: c_int = 39;
 const SCM_RIGHTS: c_int = 1;
 const MSG_CMSG_CLOEXEC: c_int = 0x4000_0000;
+const MSG_NOSIGNAL: c_int = 0x4000;
+const EPOLL_CTL_DEL: c_int = 2;
+const POLLIN: i16 = 1;
 const PROT_READ: c_int = 1;
 const MAP_SHARED: c_int = 1;
 const CLOCK_BOOTTIME: c_int = 7;
@@ -88,6 +99,13 @@ struct Control {
 }
 
 #[repr(C)]
+struct PollFd {
+    fd: c_int,
+    events: i16,
+    returned: i16,
+}
+
+#[repr(C)]
 struct Time {
     seconds: i64,
     nanoseconds: i64,
@@ -104,6 +122,7 @@ unsafe extern "C" {
     fn getsockopt(fd: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut u32) -> c_int;
     fn mmap(at: *mut c_void, length: usize, access: c_int, flags: c_int, fd: c_int, offset: i64) -> *mut c_void;
     fn open(path: *const c_char, flags: c_int, ...) -> c_int;
+    fn poll(descriptors: *mut PollFd, count: usize, timeout_ms: c_int) -> c_int;
     fn recvmsg(fd: c_int, message: *mut Message, flags: c_int) -> isize;
     fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int;
     fn __errno_location() -> *mut c_int;
@@ -113,6 +132,10 @@ unsafe extern "C" {
 static LISTENER: AtomicI32 = AtomicI32::new(-1);
 /// For each received connection, by descriptor: its lifeline's descriptor plus one. Zero means none.
 static LIFELINES: [AtomicI32; CONNECTIONS_MAX] = [const { AtomicI32::new(0) }; CONNECTIONS_MAX];
+/// For each connection that came by [`SOCKET`]: the local port that the server should see. Otherwise zero.
+static PORTS: [AtomicU16; SOCKET_DESCRIPTOR_MAX as usize + 1] = [const { AtomicU16::new(0) }; _];
+/// For each of those: the epoll instance that watches it, plus one. Zero means none.
+static POLLERS: [AtomicI32; SOCKET_DESCRIPTOR_MAX as usize + 1] = [const { AtomicI32::new(0) }; _];
 /// The mapping of the [`LEASE`] file, or null without a lease.
 static LEASE_MAPPING: AtomicPtr<[AtomicU64; 2]> = AtomicPtr::new(null_mut());
 
@@ -306,11 +329,10 @@ fn is_inet(fd: c_int) -> bool {
     result == 0 && [AF_INET, AF_INET6].map(c_int::from).contains(&family)
 }
 
-/// Receives the next connection and its lifeline.
-fn receive(listener: c_int) -> Result<[c_int; 2], c_int> {
+/// Receives `expected` descriptors, of which the first is a connection, and the two bytes that come with them.
+fn receive(listener: c_int, expected: usize, bytes: &mut [u8; 2]) -> Result<[c_int; 2], c_int> {
     const HEAD_BYTES: usize = size_of::<Control>() - size_of::<[c_int; 2]>();
-    let mut byte = 0_u8;
-    let mut part = IoVec { base: (&raw mut byte).cast(), length: 1 };
+    let mut part = IoVec { base: bytes.as_mut_ptr().cast(), length: bytes.len() };
     let mut control = Control { length: 0, level: 0, kind: 0, descriptors: [-1; 2] };
     let mut message = Message {
         name: null_mut(),
@@ -330,23 +352,66 @@ fn receive(listener: c_int) -> Result<[c_int; 2], c_int> {
     }
     let count = control.length.saturating_sub(HEAD_BYTES) / size_of::<c_int>();
     // Only IP sockets are accepted, because servers trust peers on Unix sockets. PostgreSQL treats them as local users.
-    if count == 2 && lifeline(control.descriptors[0]).is_some() && is_inet(control.descriptors[0]) {
+    if count == expected && lifeline(control.descriptors[0]).is_some() && is_inet(control.descriptors[0]) {
         return Ok(control.descriptors);
     }
     control.descriptors.iter().take(count).for_each(|fd| close_original(*fd));
     Err(fail(ECONNABORTED))
 }
 
+fn offered_port(fd: c_int) -> Option<u16> {
+    Some(PORTS.get(fd as usize)?.load(Ordering::Relaxed)).filter(|port| *port != 0)
+}
+
+fn is_handover_socket(fd: c_int) -> bool {
+    let Some(prefix) = variable(SOCKET) else { return false };
+    let mut address = Unix { family: 0, path: [0; 108] };
+    let mut length = size_of::<Unix>() as u32;
+    // SAFETY: `length` is the size of `address`.
+    let result = unsafe { getsockname(fd, (&raw mut address).cast(), &raw mut length) };
+    result == 0 && address.family == AF_UNIX && address.path.starts_with(prefix.to_bytes())
+}
+
+/// Receives a connection and its port from an accepted socket, and acknowledges it with a zero byte.
+fn receive_from_peer(line: c_int) -> Option<c_int> {
+    let mut readable = PollFd { fd: line, events: POLLIN, returned: 0 };
+    // SAFETY: the array has one element.
+    if unsafe { poll(&raw mut readable, 1, SENDER_TIMEOUT_MS) } != 1 {
+        return None;
+    }
+    let mut port = [0; 2];
+    let [connection, _] = receive(line, 1, &mut port).ok()?;
+    // SAFETY: the buffer has one byte.
+    let acknowledge = || unsafe { send(line, [0_u8].as_ptr().cast(), 1, MSG_NOSIGNAL) } == 1;
+    let Some(slot) = PORTS.get(connection as usize).filter(|_| acknowledge()) else {
+        close_original(connection);
+        return None;
+    };
+    slot.store(u16::from_be_bytes(port), Ordering::Relaxed);
+    Some(connection)
+}
+
 /// # Safety
 /// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn accept4(fd: c_int, address: *mut c_void, length: *mut u32, flags: c_int) -> c_int {
-    if fd != LISTENER.load(Ordering::Relaxed) {
-        let accept = original!(c"accept4" as unsafe extern "C" fn(c_int, *mut c_void, *mut u32, c_int) -> c_int);
+    let accept = original!(c"accept4" as unsafe extern "C" fn(c_int, *mut c_void, *mut u32, c_int) -> c_int);
+    let received = if fd == LISTENER.load(Ordering::Relaxed) {
+        receive(fd, 2, &mut [0; 2])
+    } else if is_handover_socket(fd) {
+        // SAFETY: no address is requested.
+        match unsafe { accept(fd, null_mut(), null_mut(), SOCK_CLOEXEC | SOCK_NONBLOCK) } {
+            ..0 => Err(-1),
+            line => receive_from_peer(line).map(|connection| [connection, line]).ok_or_else(|| {
+                close_original(line);
+                fail(ECONNABORTED)
+            }),
+        }
+    } else {
         // SAFETY: the caller's arguments are passed on unchanged.
         return unsafe { accept(fd, address, length, flags) };
-    }
-    let [connection, line] = match receive(fd) {
+    };
+    let [connection, line] = match received {
         Ok(received) => received,
         Err(failed) => return failed,
     };
@@ -388,6 +453,16 @@ pub unsafe extern "C" fn getsockname(fd: c_int, address: *mut c_void, length: *m
         return 0;
     }
     let getsockname = original!(c"getsockname" as unsafe extern "C" fn(c_int, *mut c_void, *mut u32) -> c_int);
+    if let Some(port) = offered_port(fd) {
+        let mut local = Inet { family: AF_INET, port: [0; 2], address: [0; 4], zero: [0; 8] };
+        let mut local_length = size_of::<Inet>() as u32;
+        // SAFETY: `local_length` is the size of `local`, and the caller provides a valid address buffer.
+        unsafe {
+            let result = getsockname(fd, (&raw mut local).cast(), &raw mut local_length);
+            write_address(&Inet { port: port.to_be_bytes(), ..local }, address, length);
+            return result;
+        }
+    }
     // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { getsockname(fd, address, length) }
 }
@@ -395,7 +470,27 @@ pub unsafe extern "C" fn getsockname(fd: c_int, address: *mut c_void, length: *m
 /// # Safety
 /// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
+pub unsafe extern "C" fn epoll_ctl(poller: c_int, operation: c_int, fd: c_int, event: *mut c_void) -> c_int {
+    if let Some(slot) = offered_port(fd).and(POLLERS.get(fd as usize)) {
+        slot.store(poller + 1, Ordering::Relaxed);
+    }
+    let epoll_ctl = original!(c"epoll_ctl" as unsafe extern "C" fn(c_int, c_int, c_int, *mut c_void) -> c_int);
+    // SAFETY: the caller's arguments are passed on unchanged.
+    unsafe { epoll_ctl(poller, operation, fd, event) }
+}
+
+/// # Safety
+/// The requirements are those of the C library's function.
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn close(fd: c_int) -> c_int {
+    // HAProxy expects a close to end the watch. The sender still has the socket, so its events would instead be reported
+    // for the next connection with this descriptor.
+    if PORTS.get(fd as usize).is_some_and(|port| port.swap(0, Ordering::Relaxed) != 0)
+        && let Some(poller @ 1..) = POLLERS.get(fd as usize).map(|slot| slot.swap(0, Ordering::Relaxed))
+    {
+        // SAFETY: a deletion takes no event.
+        unsafe { epoll_ctl(poller - 1, EPOLL_CTL_DEL, fd, null_mut()) };
+    }
     if let Some(slot) = lifeline(fd) {
         let line = slot.swap(0, Ordering::Relaxed);
         if line > 0 {

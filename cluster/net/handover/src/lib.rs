@@ -11,8 +11,10 @@
 //!
 //! Third-party servers receive connections through a preloaded library ([`Preload`]).
 
+mod offer;
 mod preload;
 
+pub use offer::{Offer, SOCKET_VARIABLE};
 pub use preload::{Lease, Preload};
 
 use breakwater_build::boxed;

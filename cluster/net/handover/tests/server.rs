@@ -1,10 +1,13 @@
 //! A server with the preloaded library receives connections that it never accepted. The server is this test program,
 //! run as a second process.
 
-use breakwater_handover::{ConnectionReceiver, Lease, Preload, SentConnection, send_connection};
+use breakwater_handover::{
+    ConnectionReceiver, Lease, Offer, Preload, SOCKET_VARIABLE, SentConnection, send_connection,
+};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -156,4 +159,49 @@ fn tempfile() -> std::path::PathBuf {
     let folder = std::env::temp_dir().join(format!("breakwater-handover-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     folder
+}
+
+/// The server sends one client the two ports that it sees, and closes the connection.
+#[test]
+#[allow(unsafe_code)]
+fn accepts_an_offer() {
+    unsafe extern "C" {
+        fn accept(fd: i32, address: *mut u8, length: *mut u32) -> i32;
+    }
+    let Ok(path) = std::env::var(SOCKET_VARIABLE) else { return };
+    let listener = UnixListener::bind(path).unwrap();
+    println!("listening");
+    // The test closes this once it has sent its offer.
+    std::io::stdin().read_to_end(&mut Vec::new()).unwrap();
+    // SAFETY: no address is requested, and the descriptor is new.
+    let mut client =
+        unsafe { TcpStream::from_raw_fd(accept(listener.as_raw_fd(), std::ptr::null_mut(), std::ptr::null_mut())) };
+    if let (Ok(local), Ok(peer)) = (client.local_addr(), client.peer_addr()) {
+        write!(client, "{} {}", local.port(), peer.port()).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_offer_is_served_with_the_library_and_declined_without() {
+    let folder = std::env::temp_dir().join(format!("breakwater-offer-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).unwrap();
+    let library = folder.join(Preload::FILE);
+    std::fs::write(&library, Preload::library()).unwrap();
+    for has_library in [true, false] {
+        let socket = folder.join(format!("{has_library}.sock"));
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--exact", "accepts_an_offer", "--nocapture"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.env(SOCKET_VARIABLE, &socket).envs(has_library.then_some(("LD_PRELOAD", &library)));
+        let mut server = Server(command.spawn().unwrap());
+        let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains("listening")));
+        let (client, accepted) = pair();
+        let offer = Offer::send(&socket, accepted.as_fd(), 80).unwrap();
+        drop(server.0.stdin.take());
+        assert_eq!(offer.served().await, has_library);
+        drop(accepted);
+        let expected = if has_library { format!("80 {}", client.local_addr().unwrap().port()) } else { String::new() };
+        assert_eq!(std::io::read_to_string(client).unwrap(), expected);
+    }
+    std::fs::remove_dir_all(folder).unwrap();
 }

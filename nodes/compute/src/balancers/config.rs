@@ -248,6 +248,8 @@ fn edge_binds(edge: Option<IpAddr>) -> Vec<String> {
         // This rule runs before the PROXY header is read, so it sees the real peer.
         lines.push("bind fd@0 id 100000 accept-proxy".to_owned());
         lines.push(format!("tcp-request connection reject if {{ so_id 100000 }} !{{ src {edge} }}"));
+    } else {
+        lines.push(format!("bind unix@{} mode 600", NodeSockets::HANDOVER_FILE));
     }
     lines
 }

@@ -6,6 +6,8 @@ use crate::sandbox::{
     OWN_PROGRAM, Sandbox, find_program, open_process, read_pid_file, watch_readable, write_own_pid_file,
 };
 use anyhow::{Context, Result, bail, ensure};
+use breakwater_balancer_contract::routes::NodeSockets;
+use breakwater_handover::{Preload, SOCKET_VARIABLE};
 use rustix::process::{Signal, pidfd_send_signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
@@ -44,10 +46,24 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
             rustix::process::setsid()?;
             write_own_pid_file(Path::new(pid_file))?;
             move_into_link_name_space(File::open(NAMESPACE_FILE)?.as_fd(), Some(LinkNameSpaceType::Network))?;
-            Err(Command::new(program).args(rest).exec()).context("failed to execute HAProxy")
+            let mut command = Command::new(program);
+            // Without the library, the edge proxies connections.
+            if install_handover_library().is_ok() {
+                command
+                    .env("LD_PRELOAD", format!("./{}", Preload::FILE))
+                    .env(SOCKET_VARIABLE, NodeSockets::HANDOVER_FILE);
+            }
+            Err(command.args(rest).exec()).context("failed to execute HAProxy")
         }
         _ => bail!("this step is internal"),
     }
+}
+
+/// It replaces the file by renaming, because running processes have mapped it.
+fn install_handover_library() -> std::io::Result<()> {
+    let temporary = format!("{}.new", Preload::FILE);
+    fs::write(&temporary, Preload::library())?;
+    fs::rename(temporary, Preload::FILE)
 }
 
 pub struct Process {

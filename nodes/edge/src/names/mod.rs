@@ -1,7 +1,8 @@
 //! The DNS names of load balancers and environments. A name is an address, at which this node listens.
 //!
 //! Each connection is forwarded to a node of the load balancer, with a PROXY header that names the client, or to an
-//! instance's public address. The routes come from the control nodes, and stay in effect while none responds.
+//! instance's public address. The routes come from the control nodes, and stay in effect while none responds. A node on
+//! this machine gets the connection itself.
 
 mod addresses;
 mod dns;
@@ -28,6 +29,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::AsRawFd;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -188,13 +190,18 @@ trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Connection for T {}
 
+/// A socket's path may have only 107 bytes, so this names the directory by a descriptor, which must stay open.
+fn socket_path(sockets: &NodeSockets, file: &str) -> io::Result<(File, PathBuf)> {
+    let directory = File::open(sockets.directory.join("."))?;
+    let path = format!("/proc/self/fd/{}/{file}", directory.as_raw_fd());
+    Ok((directory, path.into()))
+}
+
 async fn connect_to_node(host: IpAddr, sockets: &NodeSockets, header: &[u8]) -> io::Result<Box<dyn Connection>> {
     let mut node: Box<dyn Connection> = match sockets.port {
         Some(port) => Box::new(breakwater_net::connect(SocketAddr::new(host, port)).await?),
         None => {
-            // A socket's path may have only 107 bytes, so this names the directory by a descriptor.
-            let directory = File::open(sockets.directory.join("."))?;
-            let path = format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), NodeSockets::FILE);
+            let (_directory, path) = socket_path(sockets, NodeSockets::FILE)?;
             Box::new(Stream::over(UnixStream::connect(path).await?, host))
         }
     };
@@ -229,7 +236,7 @@ impl Forwarder {
         }
     }
 
-    async fn forward(&self, client: Stream, source: SocketAddrV4, permit: OwnedSemaphorePermit) -> io::Result<()> {
+    async fn forward(&self, mut client: Stream, source: SocketAddrV4, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         while Instant::now() < deadline {
             let target = self.target.borrow().clone();
@@ -242,11 +249,13 @@ impl Forwarder {
             }
             let header = breakwater_signed_proxy::header(source.into(), self.address.into(), &id);
             for (host, sockets) in self.hosts.order(&id, &hosts) {
-                let Ok(Ok(node)) = timeout(ATTEMPT_TIMEOUT, connect_to_node(host.address, &sockets, &header)).await
-                else {
-                    continue;
-                };
                 let link = NodeLink { hosts: &self.hosts, host, balancer_id: &id, sockets, target: &self.target };
+                let Some(declined) = link.hand_over(client, source.into(), self.address.port()).await? else {
+                    return Ok(());
+                };
+                client = declined;
+                let connecting = connect_to_node(link.host.address, &link.sockets, &header);
+                let Ok(Ok(node)) = timeout(ATTEMPT_TIMEOUT, connecting).await else { continue };
                 return link.forward(client, node, permit).await;
             }
             tokio::time::sleep(RETRY_DELAY).await;

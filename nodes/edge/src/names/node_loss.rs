@@ -1,11 +1,13 @@
 //! Ends a client's connection when its load balancer's node is lost. It is closed, or goes silent in rehearsal mode.
 
 use super::hosts::{Host, Hosts};
-use super::{ATTEMPT_TIMEOUT, Connection, connect_to_node, copy};
+use super::{ATTEMPT_TIMEOUT, Connection, connect_to_node, copy, socket_path};
 use crate::silence;
 use breakwater_balancer_contract::routes::{NodeSockets, RouteTarget};
-use breakwater_net::Stream;
+use breakwater_handover::Offer;
+use breakwater_net::{Stream, cuts};
 use std::io::{self, ErrorKind};
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -37,6 +39,39 @@ fn goes_silent(target: &RouteTarget) -> bool {
 }
 
 impl NodeLink<'_> {
+    /// Lets a node on this machine serve the client itself. Returns the client if it has to be proxied, as it has in
+    /// rehearsal mode: only a proxy can withhold data.
+    pub async fn hand_over(&self, client: Stream, source: SocketAddr, port: u16) -> io::Result<Option<Stream>> {
+        if self.sockets.port.is_some() || goes_silent(&self.target.borrow()) || !cuts().allows(self.host.address) {
+            return Ok(Some(client));
+        }
+        let path = socket_path(&self.sockets, NodeSockets::HANDOVER_FILE);
+        let Ok(offer) = path.and_then(|(_directory, path)| Offer::send(&path, client.as_fd(), port)) else {
+            return Ok(Some(client));
+        };
+        let client = client.into_tcp()?;
+        let mut target = self.target.clone();
+        let loss = tokio::select! {
+            is_served = offer.served() => match is_served {
+                false => return Stream::from_tcp(client).map(Some),
+                true => None,
+            },
+            () = self.host.lost() => Some(Loss::Unreachable),
+            () = cuts().cut_off(source.ip()) => Some(Loss::Unreachable),
+            () = cuts().cut_off(self.host.address) => Some(Loss::Unreachable),
+            true = async { target.wait_for(|target| self.is_isolated(target)).await.is_ok() } => Some(Loss::Unreachable),
+        };
+        // The mode may have been switched on meanwhile.
+        let is_rehearsing = goes_silent(&self.target.borrow());
+        let loss = if is_rehearsing && loss.is_none() { self.probe().await } else { loss };
+        let Some(loss) = loss else { return Ok(None) };
+        if is_rehearsing {
+            silence::hold(client.as_raw_fd(), self.end_of_silence(loss)).await;
+        }
+        client.shutdown(Shutdown::Both)?;
+        Err(ErrorKind::HostUnreachable.into())
+    }
+
     pub async fn forward(
         &self,
         mut client: Stream,

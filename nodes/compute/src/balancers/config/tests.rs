@@ -140,7 +140,10 @@ fn placeholders_of_a_redirect_become_expressions() {
 #[test]
 fn a_tcp_listener_with_the_proxy_protocol_admits_only_the_edge() {
     let render = |edge| render(&plan(Vec::new()), Environment { edge, ..ENVIRONMENT }, &Servers::new());
-    assert_eq!(lines_with(&render(None), "bind"), ["bind unix@edge.sock mode 600 accept-proxy", "bind 0.0.0.0:80"]);
+    assert_eq!(
+        lines_with(&render(None), "bind"),
+        ["bind unix@edge.sock mode 600 accept-proxy", "bind unix@handover.sock mode 600", "bind 0.0.0.0:80"]
+    );
     let config = render(Some([172, 29, 0, 10].into()));
     assert_eq!(lines_with(&config, "bind fd"), ["bind fd@0 id 100000 accept-proxy"]);
     let expected = ["tcp-request connection reject if { so_id 100000 } !{ src 172.29.0.10 }"];
