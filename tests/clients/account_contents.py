@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from derived import coverage_table
 from derived.account import User
 from own_region import OwnRegion
+from stored_chunks import stored_chunks
 
 Lists = dict[str, Any]
 
@@ -82,8 +83,8 @@ def stored_keys(account_id: str, host: str = "control-node-a1") -> set[str]:
     return {key for key in keys if not key.startswith(("topology/timeline/", "audit/outbox/", "control/used/"))}
 
 
-def chunk_files() -> set[pathlib.Path]:
-    return set(region_folder().glob("hosts/*/data/blobs/shards/*/" + "?" * 32))
+def chunks() -> set[tuple[str, str]]:
+    return stored_chunks(region_folder() / "hosts")
 
 
 def processes() -> dict[int, tuple[str, int]]:

@@ -14,7 +14,7 @@ import boto3
 import pytest
 from account_contents import (
     admin,
-    chunk_files,
+    chunks,
     differences,
     processes,
     read_lists,
@@ -213,10 +213,10 @@ def test_a_reset_of_everything_completes_after_its_caller_and_the_leader_die(reg
         MasterUsername="app", ManageMasterUserPassword=True, BackupRetentionPeriod=0)
     other.client("rds").get_waiter("db_instance_available").wait(WaiterConfig={"Delay": 0.2, "MaxAttempts": 900})
     new_keys, new_lists = identity_keys(account), read_lists(account.administrator)
-    other_lists, other_chunks = read_lists(other.administrator), chunk_files()
+    other_lists, other_chunks = read_lists(other.administrator), chunks()
     other_servers = servers(region)
     own_servers = fill_everything(region, account) - other_servers.keys()
-    assert other_servers and len(own_servers) >= 4 and chunk_files() > other_chunks
+    assert other_servers and len(own_servers) >= 4 and chunks() > other_chunks
     changed = {operation.split()[0] for operation in differences(read_lists(account.administrator), new_lists)}
     assert changed == {operation.split()[0] for operation in new_lists} - {"sts"}
 
@@ -240,13 +240,13 @@ def test_a_reset_of_everything_completes_after_its_caller_and_the_leader_die(reg
     assert differences(retried(lambda: read_lists(account.administrator)), new_lists) == {}
     assert metrics(account.administrator) == []
     assert differences(read_lists(other.administrator), other_lists) == {}
-    wait_for("the removal of the blobs' files", lambda: chunk_files() == other_chunks)
+    wait_for("the removal of the blobs' files", lambda: chunks() == other_chunks)
 
     own_servers = fill_everything(region, account) - other_servers.keys()
     account.delete()
     assert stored_keys(account.id) == {f"iam/account/deleted/{account.id}"}
     assert not own_servers & processes().keys() and servers(region) == other_servers
-    wait_for("the removal of the blobs' files", lambda: chunk_files() == other_chunks)
+    wait_for("the removal of the blobs' files", lambda: chunks() == other_chunks)
 
 
 @long_only

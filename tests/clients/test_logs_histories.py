@@ -15,6 +15,7 @@ from ec2_lab import LONG
 from group_faults import inject, losing_synced_writes, running, volatile_region
 from logs_lab import DAY_MS, LogGroup, log_group, messages, now_ms
 from own_region import PATIENCE, retried, wait_for
+from stored_chunks import stored_chunks
 
 pytestmark = pytest.mark.no_retry
 
@@ -149,8 +150,8 @@ class History:
         return find_violations(self.batches, wait_for("stable reads", read_all))
 
 
-def blob_files(region):
-    return set(region.root.glob("*/hosts/*/data/blobs/shards/*/" + "?" * 32))
+def blob_chunks(region):
+    return stored_chunks(region.root / region.name / "hosts")
 
 
 @pytest.fixture(scope="module")
@@ -170,14 +171,14 @@ def history(region):
 
 @pytest.mark.parametrize("seed", range(5 if LONG else 1))
 def test_acknowledged_events_are_read_and_counted_once(region, history, seed):
-    earlier_blobs = blob_files(region)
+    earlier_blobs = blob_chunks(region)
     writers = [functools.partial(history.write, region.client("logs"), stream, f"{seed}.{number}")
                for number, stream in enumerate(STREAMS)]
     faults = [(fault, raft_group) for fault, raft_group in FAULTS if LONG or raft_group != "meta"]
     with running(writers):
         for fault, raft_group in random.Random(seed).sample(faults, len(faults)):
             inject(region, fault, raft_group, history.acknowledged)
-        wait_for("packed events", lambda: blob_files(region) - earlier_blobs)
+        wait_for("packed events", lambda: blob_chunks(region) - earlier_blobs)
     print(f"{history.acknowledged()} of {len(history.batches)} batches were acknowledged")
     assert history.violations(region.client("cloudwatch")) == []
 
@@ -196,7 +197,7 @@ def test_a_full_account_is_throttled_until_its_events_expire():
         results = [outcome(group.put_at, events=[(-2 * DAY_MS, text)]) for text in texts]
         assert results == ["OK"] * (len(texts) - 1) + ["ThrottlingException"]
         region.client("iam").create_user(UserName="while-full")
-        wait_for("packed events", lambda: blob_files(region))
+        wait_for("packed events", lambda: blob_chunks(region))
         assert messages(group.get()) == texts[:-1]
         group.call("put_retention_policy", retentionInDays=1)
         wait_for("room", lambda: outcome(group.put_at, events=[(0, "new")]) == "OK")

@@ -15,6 +15,7 @@ from ec2_lab import LONG, long_only
 from own_region import FRONT, OwnRegion, retried, wait_for
 from sessions import new_session
 from small_objects import Writer, body_of, key_of
+from stored_chunks import stored_chunks
 
 FEW, MANY = (30_000, 300_000) if LONG else (300, 3_000)
 GROWTH_BYTES_MAX = 100_000_000
@@ -41,7 +42,7 @@ def memory_bytes(region):
 
 
 def chunk_count(region, host):
-    return sum(1 for _ in (region.root / region.name / "hosts" / host).glob("data/blobs/shards/*/" + "?" * 32))
+    return len(stored_chunks(region.root / region.name / "hosts", host))
 
 
 def seconds(action):

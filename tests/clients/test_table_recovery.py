@@ -11,6 +11,7 @@ from calls import chaos, make_table, outcome, until
 from ec2_lab import long_only
 from identities import Person, allow, name, policy
 from own_region import OwnRegion, retried, wait_for
+from stored_chunks import stored_chunks
 from table_load import partitions, steady_load
 from transfers import await_unusable_key
 
@@ -301,11 +302,10 @@ def test_a_restore_survives_a_killed_leader_and_all_files_are_deleted_afterwards
         region.chaos("start", leader)
         assert active(dynamodb, restored) and scan(dynamodb, restored) == good
 
+        assert stored_chunks(region.root / region.name / "hosts")
         dynamodb.delete_backup(BackupArn=backup)
         set_recovery(dynamodb, table, enabled=False)
-        folders = list(region.root.glob("**/data/blobs/shards/*"))
-        assert folders
-        wait_for("the deletion of all files", lambda: not any(file for folder in folders for file in folder.iterdir()))
+        wait_for("the deletion of all chunks", lambda: not stored_chunks(region.root / region.name / "hosts"))
 
 
 @long_only

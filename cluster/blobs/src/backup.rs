@@ -5,8 +5,9 @@ use crate::model::{self, Blob, ChunkId, ChunkRef};
 use crate::{BlobError, Blobs, Digest};
 use breakwater_build::boxed;
 use breakwater_meta::Entry;
-use breakwater_storage::SealedFiles;
+use breakwater_storage::{OsDisk, Packs, SealedFiles};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -46,10 +47,23 @@ impl CatalogueEntry {
     pub fn chunk_count(&self) -> usize {
         self.blob.chunks.len()
     }
+}
 
-    /// Whether a node's folder of chunks has all of the blob's. The folder needn't be open, which would take a quorum.
-    pub fn is_stored_in(&self, dir: &Path) -> bool {
-        self.blob.chunks.iter().all(|chunk| SealedFiles::exists(dir, shard_of(chunk.id), &chunk.id.to_string()))
+/// A node's folder of chunks. It needn't be open, which would take a quorum.
+pub struct ChunkFolder<'p> {
+    dir: &'p Path,
+    packed: BTreeSet<u128>,
+}
+
+impl<'p> ChunkFolder<'p> {
+    pub fn read(dir: &'p Path) -> std::io::Result<Self> {
+        Ok(ChunkFolder { dir, packed: Packs::stored_ids(&OsDisk, dir)? })
+    }
+
+    /// Whether it has all of the blob's chunks.
+    pub fn has(&self, entry: &CatalogueEntry) -> bool {
+        let mut ids = entry.blob.chunks.iter().map(|chunk| chunk.id);
+        ids.all(|id| self.packed.contains(&id.0) || SealedFiles::exists(self.dir, shard_of(id), &id.to_string()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The chunks that this node holds. The files are the only list of them.
+//! The chunks that this node holds. Small ones are in packs, and the files are the only list of the others.
 
 use crate::bulk::{is_bulk, spawn_sized};
 use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest};
@@ -6,7 +6,7 @@ use crate::reserve::Reserve;
 use crate::upkeep::Backlog;
 use breakwater_storage::{Folder, SealedFiles, StorageError};
 use breakwater_types::Formats;
-use breakwater_types::formats::RECOVERY;
+use breakwater_types::formats::{PACKS, RECOVERY};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
@@ -198,14 +198,16 @@ impl Chunks {
         }
         let _lock = self.lock(id);
         let existing = self.locate(id)?;
-        if let Some((folder, _)) = existing
-            && let Ok(Some(there)) = self.files.read_in(folder, &id.to_string())
-        {
+        let stored = match existing {
+            Some((folder, _)) => self.files.read_in(folder, &id.to_string()),
+            None => self.files.packs.read(id.0),
+        };
+        if let Ok(Some(there)) = stored {
             // A name is never used twice: of two contents the one that came first is meant.
             if there != data {
                 return Err(StoreError::Malformed("there is another one of this name".to_owned()));
             }
-            return Ok(self.files.prepare(folder)?);
+            return Ok(existing.map_or(Ok(()), |(folder, _)| self.files.prepare(folder))?);
         }
         self.write_file(id, existing, data, blob)
     }
@@ -221,11 +223,17 @@ impl Chunks {
         if !self.reserve.allows(data.len()) {
             return Err(StoreError::NoSpace);
         }
-        // Until the format is active, this node can be downgraded to a release that doesn't read shards.
-        let new_folder = if self.formats.active() >= RECOVERY { Folder::Shard(shard_of(id)) } else { Folder::Main };
-        let (folder, previous_bytes) = existing.unwrap_or((new_folder, 0));
-        self.files.write_in(folder, &id.to_string(), data)?;
-        self.size_of(folder).add(existing.is_none().into(), data.len() as i64 - previous_bytes);
+        if existing.is_none() && self.formats.active() >= PACKS && self.files.packs.accepts(data.len()) {
+            self.files.packs.write(id.0, data)?;
+        } else {
+            // Until the format is active, this node can be downgraded to a release that doesn't read shards.
+            let new_folder = if self.formats.active() >= RECOVERY { Folder::Shard(shard_of(id)) } else { Folder::Main };
+            let (folder, previous_bytes) = existing.unwrap_or((new_folder, 0));
+            self.files.write_in(folder, &id.to_string(), data)?;
+            self.size_of(folder).add(existing.is_none().into(), data.len() as i64 - previous_bytes);
+            // The file may replace a damaged copy in a pack.
+            self.files.packs.remove(id.0);
+        }
         self.damaged.lock().remove(&id);
         self.backlog.lock().stored(id, blob, Instant::now());
         Ok(())
@@ -287,7 +295,12 @@ impl Chunks {
 
     fn read_file(&self, id: ChunkId) -> Read {
         let name = id.to_string();
-        match folders_of(id).into_iter().find_map(|folder| self.files.read_in(folder, &name).transpose()) {
+        let from_file = || folders_of(id).into_iter().find_map(|folder| self.files.read_in(folder, &name).transpose());
+        let found = match self.files.packs.read(id.0).transpose() {
+            Some(Ok(data)) => Some(Ok(data)),
+            packed => from_file().or(packed),
+        };
+        match found {
             Some(Ok(data)) => Read::Whole(data),
             None => Read::Missing,
             Some(Err(e)) => {
@@ -317,6 +330,9 @@ impl Chunks {
     pub(crate) async fn remove(self: &Arc<Self>, id: ChunkId) -> Result<(), String> {
         let removed = self.on_disk(move |chunks| {
             let _lock = chunks.lock(id);
+            if chunks.files.packs.remove(id.0) {
+                chunks.counts.collected.fetch_add(1, Ordering::Relaxed);
+            }
             if let Some((folder, bytes)) = chunks.locate(id)? {
                 chunks.files.remove_in(folder, &id.to_string())?;
                 chunks.size_of(folder).add(-1, -bytes);
@@ -328,7 +344,21 @@ impl Chunks {
         removed.await?.map_err(|e| e.to_string())
     }
 
+    /// Frees the space of removed chunks in packs.
+    pub(crate) async fn reclaim(self: &Arc<Self>) -> Result<(), String> {
+        self.on_disk(|chunks| chunks.files.packs.reclaim()).await?.map_err(|error| error.to_string())
+    }
+
+    pub(crate) async fn list_packed(self: &Arc<Self>) -> Result<Vec<ChunkId>, String> {
+        let list = |chunks: &Chunks| chunks.files.packs.evict_missing().map(|()| chunks.files.packs.ids());
+        let ids = self.on_disk(list).await?.map_err(|error| error.to_string())?;
+        Ok(ids.into_iter().map(ChunkId).collect())
+    }
+
     pub(crate) async fn has(self: &Arc<Self>, id: ChunkId) -> Result<bool, String> {
+        if self.files.packs.contains(id.0) {
+            return Ok(true);
+        }
         let found = self.on_disk(move |chunks| chunks.locate(id)).await?;
         Ok(found.map_err(|e| e.to_string())?.is_some())
     }
@@ -374,6 +404,7 @@ impl Chunks {
         let sum = |of: fn(&FolderSize) -> &AtomicI64| {
             self.sizes.iter().map(|size| of(size).load(Ordering::Relaxed).max(0) as u64).sum::<u64>()
         };
-        (sum(|size| &size.files), sum(|size| &size.bytes))
+        let (packed, packed_bytes) = self.files.packs.size();
+        (packed + sum(|size| &size.files), packed_bytes + sum(|size| &size.bytes))
     }
 }

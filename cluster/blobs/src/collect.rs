@@ -31,6 +31,9 @@ pub(crate) async fn run(blobs: Weak<Blobs>) {
         if let Err(error) = collect(&blobs).await {
             tracing::warn!(error, "failed to remove unreferenced chunks, will retry");
         }
+        if let Err(error) = blobs.chunks.reclaim().await {
+            tracing::warn!(error, "failed to rewrite a pack of chunks, will retry");
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! least, and then catalogues the blob in one transaction of the control store, with whatever else the caller wants done
 //! in it. Every zone, up to three, is to have each chunk: a node looks by itself for what it lacks and copies it from
 //! another, finds what its disk has damaged by reading all of it now and then, and removes what no blob names. It
-//! learns of both from the catalogue's changes, and from a rare sweep; nothing is held in memory for each blob.
+//! learns of both from the catalogue's changes, and from a rare sweep; memory holds only the bounded index of packs.
 //!
 //! Where there is one holder, or one zone, a blob is stored once; it says so in a warning and in the metric
 //! `blob_zones_needed`.

@@ -68,7 +68,8 @@ async fn sweep(blobs: &Blobs, layout: &Layout) -> Result<(), String> {
     // A replica that is still catching up would make most files look unreferenced.
     barrier(blobs).await?;
     blobs.backlog.lock().dropped_repairs = 0;
-    let unsharded = blobs.chunks.list(Folder::Main).await?;
+    let mut unsharded = blobs.chunks.list_packed().await?;
+    unsharded.extend(blobs.chunks.list(Folder::Main).await?);
     let (mut held, mut first) = (Vec::new(), 0);
     for shard in 0..=u8::MAX {
         held.extend(blobs.chunks.list(Folder::Shard(shard)).await?);

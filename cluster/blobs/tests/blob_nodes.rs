@@ -26,7 +26,7 @@ async fn filled() -> Result<(Region, Settings)> {
     for node in &region.nodes[1..] {
         node.holds(BLOBS.into()).await;
     }
-    assert!(region.nodes[0].chunk_files().is_empty());
+    assert_eq!(region.nodes[0].stored_chunks(), 0);
     Ok((region, settings))
 }
 
@@ -38,7 +38,7 @@ async fn the_last_copies_survive_their_handover() -> Result<()> {
     region.add_blob_node("az-a", &settings).await?;
     let [control, old, _, _, new] = &region.nodes[..] else { unreachable!() };
     let kept = until("the chunks to spread", async || {
-        let counts = [old, new].map(|node| node.chunk_files().len());
+        let counts = [old, new].map(|node| node.stored_chunks());
         (old.blobs().is_settled() && new.blobs().is_settled() && counts[0] + counts[1] == usize::from(BLOBS))
             .then_some(counts[0])
     })
@@ -48,7 +48,7 @@ async fn the_last_copies_survive_their_handover() -> Result<()> {
     new.stop_blobs_and_wait().await;
     region.record_blob_node(old, "az-a", true).await?;
     until("a sweep without the successor", async || old.blobs().is_settled().then_some(())).await;
-    assert_eq!(old.chunk_files().len(), kept);
+    assert_eq!(old.stored_chunks(), kept);
 
     new.start_blobs(&settings).await;
     old.holds(0).await;

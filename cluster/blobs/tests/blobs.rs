@@ -157,7 +157,7 @@ async fn a_node_that_was_down_during_a_put_gets_its_copies_when_it_is_back() -> 
     c.stop_blobs_and_wait().await;
     put(a, "k", content(1, 3 << 20)).await?;
     assert_eq!(get(b, "k").await?, Some(content(1, 3 << 20)));
-    assert_eq!((a.chunk_files().len(), b.chunk_files().len(), c.chunk_files().len()), (3, 3, 0));
+    assert_eq!((a.stored_chunks(), b.stored_chunks(), c.stored_chunks()), (3, 3, 0));
     c.start_blobs(&quick()).await;
     c.holds(3).await;
     c.reports("blob_chunks_repaired_total", 3.0).await;
@@ -214,7 +214,7 @@ async fn a_chunk_is_sent_again_after_its_connection_is_lost() -> Result<()> {
         tokio::join!(put(a, "k", content(1, 100)), tokio::time::timeout_at(patience(), interrupt));
     stored?;
     interrupted?;
-    assert_eq!(b.chunk_files().len(), 1);
+    assert_eq!(b.stored_chunks(), 1);
     assert_eq!(get(b, "k").await?, Some(content(1, 100)));
     region.stop().await;
     Ok(())
@@ -271,7 +271,7 @@ async fn bad_messages_are_refused_and_only_control_nodes_are_heard() -> Result<(
     }
     let refused = ask(NodeKind::Dynamo, "dynamo-node-9", vec![]).await?;
     assert!(matches!(refused, CallError::Refused(Refusal::Forbidden, _)), "{refused}");
-    assert!(node.chunk_files().is_empty());
+    assert_eq!(node.stored_chunks(), 0);
     region.stop().await;
     Ok(())
 }

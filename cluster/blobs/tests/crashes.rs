@@ -14,6 +14,8 @@ use std::time::Duration;
 
 const DIR: &str = "BREAKWATER_BLOBS_CRASH_DIR";
 const PLAN: &str = "BREAKWATER_BLOBS_CRASH_PLAN";
+/// Too large for a pack.
+const FILE_BYTES: usize = 256 << 10;
 const POINTS: [&str; 4] = ["files.before_write", "files.before_sync", "files.before_rename", "files.after_rename"];
 
 /// A short `collect_after` would also remove the chunks of a put that takes longer than that.
@@ -76,19 +78,25 @@ async fn a_step_that_fails_is_told_and_can_be_tried_again() -> Result<()> {
     for point in POINTS {
         // The plan holds for the whole process: the tests of this file that run beside it have processes of their own.
         faults::arm(&format!("seed=1;{point}=error@1"))?;
-        assert!(put(&region, point, 1, 100).await.is_err());
+        assert!(put(&region, point, 1, FILE_BYTES).await.is_err());
         faults::arm("")?;
         assert_eq!(node.blobs().get(point, patience()).await?, None);
         if point == "files.after_rename" {
             // It doesn't know what is durable now, and stores nothing until it is opened anew.
-            assert!(put(&region, point, 1, 100).await.is_err());
+            assert!(put(&region, point, 1, FILE_BYTES).await.is_err());
             node.stop_blobs();
             node.start_blobs(&settings()).await;
         }
-        put(&region, point, 1, 100).await?;
-        assert_eq!(node.blobs().get(point, patience()).await?.expect("it is there").1, content(1, 100));
+        put(&region, point, 1, FILE_BYTES).await?;
+        assert_eq!(node.blobs().get(point, patience()).await?.expect("it is there").1, content(1, FILE_BYTES));
     }
-    node.holds(POINTS.len()).await;
+    for point in &POINTS[..2] {
+        faults::arm(&format!("seed=1;{point}=error@1"))?;
+        assert!(put(&region, "packed", 1, 100).await.is_err());
+        faults::arm("")?;
+    }
+    put(&region, "packed", 1, 100).await?;
+    node.holds(POINTS.len() + 1).await;
     region.stop().await;
     Ok(())
 }

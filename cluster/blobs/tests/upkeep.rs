@@ -260,7 +260,7 @@ async fn chunks_leave_the_reserve_free() -> Result<()> {
     b.start_blobs(&full).await;
     put(a, "two zones", 1, 100).await?;
     until("the missing copy to be reported", async || (b.blobs().problems().len() == 2).then_some(())).await;
-    assert!(b.chunk_files().is_empty());
+    assert_eq!(b.stored_chunks(), 0);
     c.stop_blobs();
     c.start_blobs(&full).await;
     let refused = BlobError::NoSpace(format!("the disk is full on {}, {}", b.name, c.name));
@@ -365,6 +365,50 @@ async fn sweeps_during_puts_and_deletions_remove_exactly_the_unreferenced_chunks
         let found = region.nodes[0].blobs().get(&format!("{n}/{writer}"), patience()).await?;
         assert_eq!(found.expect("it stays").1, content(n, 100));
     }
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_chunks_are_packed_and_a_lost_pack_is_repaired() -> Result<()> {
+    let region = Region::start(ZONES, &quick()).await?;
+    let [a, b, c] = &region.nodes[..] else { unreachable!() };
+    for number in 0..5 {
+        put(a, &number.to_string(), number, 10_000).await?;
+    }
+    for node in [a, b, c] {
+        node.holds(5).await;
+        assert!(node.chunk_files().is_empty());
+    }
+    std::fs::remove_file(b.first_pack())?;
+    let read = async |number: u8| {
+        b.blobs().get(&number.to_string(), patience()).await.map(|found| found.map(|(_, bytes)| bytes))
+    };
+    assert_eq!(read(0).await?, Some(content(0, 10_000)));
+    b.holds(5).await;
+    a.stop_blobs();
+    c.stop_blobs();
+    for number in 0..5 {
+        assert_eq!(read(number).await?, Some(content(number, 10_000)));
+    }
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pack_is_rewritten_when_most_of_its_blobs_are_deleted() -> Result<()> {
+    let region =
+        Region::start(&["az-a"], &Settings { collect_unused_after: Duration::from_millis(100), ..quick() }).await?;
+    let node = &region.nodes[0];
+    for number in 0..21 {
+        put(node, &number.to_string(), number, 200_000).await?;
+    }
+    for number in 1..21 {
+        assert!(node.blobs().delete(&number.to_string(), patience()).await?);
+    }
+    until("the pack's removal", async || (!node.first_pack().exists()).then_some(())).await;
+    node.holds(1).await;
+    assert_eq!(node.blobs().get("0", patience()).await?.expect("it was moved").1, content(0, 200_000));
     region.stop().await;
     Ok(())
 }

@@ -24,7 +24,7 @@ mod testing;
 
 pub use disk::{Disk, OsDisk};
 pub use error::StorageError;
-pub use files::{Folder, SealedFiles};
+pub use files::{Folder, Packs, SealedFiles};
 pub use kv::{
     Batch, BatchOp, Direction, Engine, EngineKind, KEY_BYTES_MAX, KeyRange, KeyValue, MemoryEngine, MemoryFaults,
     PowerLoss, Scan, SnapshotView, Store, StoreOptions,

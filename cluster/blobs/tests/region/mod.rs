@@ -157,6 +157,16 @@ impl Node {
         paths
     }
 
+    /// The chunks in files and in packs.
+    pub fn stored_chunks(&self) -> usize {
+        self.chunk_files().len()
+            + breakwater_storage::Packs::stored_ids(&OsDisk, &self.dir.join("blobs")).expect("the packs").len()
+    }
+
+    pub fn first_pack(&self) -> PathBuf {
+        self.dir.join("blobs/packs/00000001")
+    }
+
     pub fn metric(&self, name: &str) -> f64 {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(BlobMetrics(self.blobs())));
@@ -171,8 +181,7 @@ impl Node {
     pub async fn holds(&self, chunks: usize) {
         until("the chunks that a node should hold", async || {
             let lacks_none = self.metric("blob_chunks_missing") == 0.0;
-            (self.metric("blob_chunks") == chunks as f64 && self.chunk_files().len() == chunks && lacks_none)
-                .then_some(())
+            (self.metric("blob_chunks") == chunks as f64 && self.stored_chunks() == chunks && lacks_none).then_some(())
         })
         .await;
     }

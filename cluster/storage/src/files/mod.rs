@@ -2,9 +2,16 @@
 //!
 //! `dir/STORE` is the store's header, `dir/files/NAME` a sealed file. A write goes to a temporary file that is synced, then
 //! renamed, then the directory is synced; a crash leaves at most the temporary file, which is removed before the directory
-//! is next used. Many files are spread over shards, `dir/shards/XX/NAME`.
+//! is next used. Many files are spread over shards, `dir/shards/XX/NAME`. Small values can go into [`Packs`] instead.
 //!
 //! Not detected: a file that was removed by somebody else. Who uses the files knows which there must be.
+
+mod pack_format;
+#[cfg(test)]
+mod pack_tests;
+mod packs;
+
+pub use packs::Packs;
 
 use crate::disk::{Disk, LOCK_FILE};
 use crate::error::StorageError;
@@ -20,6 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 const KIND: &str = "files";
 const LABEL: &str = "breakwater files 1";
+const PACKS_LABEL: &str = "breakwater packs 1";
 const FILES_DIR: &str = "files";
 const SHARDS_DIR: &str = "shards";
 /// No name ends in it.
@@ -35,6 +43,7 @@ pub enum Folder {
 }
 
 pub struct SealedFiles {
+    pub packs: Packs,
     dir: PathBuf,
     shards_dir: PathBuf,
     /// For each shard, whether this process has recovered it. That waits for its first use, so that opening is quick.
@@ -81,10 +90,21 @@ impl SealedFiles {
         recover(&*disk, &files).map_err(failed)?;
         let shards_dir = dir.join(SHARDS_DIR);
         recover(&*disk, &shards_dir).map_err(failed)?;
+        let packs = Packs::open(dir, disk.clone(), Sealer::new(&header, PACKS_LABEL)?).map_err(failed)?;
         header.set_initialized(&*disk, dir)?;
         let (failed, next_temporary) = (RwLock::default(), AtomicU64::new(0));
         let is_recovered = std::array::from_fn(|_| Mutex::new(false));
-        Ok(SealedFiles { dir: files, shards_dir, is_recovered, disk, sealer, failed, next_temporary, _lock: lock })
+        Ok(SealedFiles {
+            packs,
+            dir: files,
+            shards_dir,
+            is_recovered,
+            disk,
+            sealer,
+            failed,
+            next_temporary,
+            _lock: lock,
+        })
     }
 
     fn path(&self, folder: Folder) -> PathBuf {
@@ -186,7 +206,7 @@ impl SealedFiles {
 
     /// The error after which the store rejects all writes until it is opened again.
     pub fn failure(&self) -> Option<StorageError> {
-        self.failed.read().clone()
+        self.failed.read().clone().or_else(|| self.packs.failure())
     }
 
     fn write_temporary(&self, path: &Path, sealed: &[u8]) -> Result<(), StorageError> {

@@ -3,7 +3,7 @@
 use super::inventory::records;
 use anyhow::{Context, Error, Result};
 use breakwater_backup_contract::{Export, Item, Restore};
-use breakwater_blobs::backup::{CATALOGUE, CatalogueEntry, Chunk};
+use breakwater_blobs::backup::{CATALOGUE, CatalogueEntry, Chunk, ChunkFolder};
 use breakwater_blobs::{BlobError, Blobs};
 use breakwater_consensus::Image;
 use breakwater_meta::image::scan;
@@ -100,10 +100,11 @@ pub async fn import(blobs: Arc<Blobs>, restore: Restore) -> Result<()> {
 }
 
 pub fn missing(image: &Image, chunks_dir: &Path, before_unix_ms: i64) -> Result<Vec<String>> {
+    let chunks = ChunkFolder::read(chunks_dir).context("failed to list the packs of chunks")?;
     let mut names = BTreeSet::new();
     for entry in catalogue(image)? {
         let entry = entry?;
-        if entry.created_unix_ms() < before_unix_ms && !entry.is_stored_in(chunks_dir) {
+        if entry.created_unix_ms() < before_unix_ms && !chunks.has(&entry) {
             names.insert(entry.name());
         }
     }
