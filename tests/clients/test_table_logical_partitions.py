@@ -2,7 +2,7 @@
 
 import pytest
 from calls import make_table, outcome
-from own_region import OwnRegion, wait_for
+from own_region import OwnRegion, retried, wait_for
 from table_load import partition_map
 
 KEYS = [{"pk": {"S": f"key-{number}"}} for number in range(80)]
@@ -57,7 +57,7 @@ def test_each_logical_partition_has_its_own_limit(region):
 
 
 def test_raised_throughput_adds_groups_only_when_another_node_can_take_them(region):
-    client = region.patient_client("dynamodb", 5)
+    client = region.dynamodb()
     table = filled_table(client, 1)
     client.update_table(TableName=table, **units(3))
     wait_for("four logical partitions", lambda: layout(region, table) == (1, 4))
@@ -69,4 +69,4 @@ def test_raised_throughput_adds_groups_only_when_another_node_can_take_them(regi
     region.chaos("restart", f"dynamodb-leader:{table}/3")
     region.run("node", "add", "az-a")
     wait_for("four groups", lambda: layout(region, table) == (4, 4))
-    assert client.scan(TableName=table, Select="COUNT", ConsistentRead=True)["Count"] == len(KEYS)
+    assert retried(lambda: client.scan(TableName=table, Select="COUNT", ConsistentRead=True))["Count"] == len(KEYS)
