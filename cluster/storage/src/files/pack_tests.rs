@@ -97,11 +97,11 @@ fn power_losses_during_writes_and_rewrites_lose_nothing_acknowledged() {
             if round % 3 == 2 {
                 packs.reclaim().unwrap();
             }
+            assert!(round < 11 || !pack_numbers(&dir, &disk).contains(&1), "no pack was rewritten");
             disk.set_faults(DiskFaults { sync_fails: true, ..DiskFaults::default() });
             assert!(packs.reclaim().and_then(|()| packs.write(0, &value(0, LARGE))).is_err());
             disk.crash(style);
         }
-        assert!(!pack_numbers(&dir, &disk).contains(&1), "no pack was rewritten");
     }
 }
 

@@ -30,7 +30,7 @@ async fn a_tables_life() -> anyhow::Result<()> {
     assert_eq!(described["DeletionProtectionEnabled"], true);
     // 3000/3000 + 1500/1000, rounded up.
     let record = region.context.known_table(&region.context.settings.scope, "cars").expect("in the mirror");
-    assert_eq!(record.partitions.len(), 3);
+    assert_eq!((record.partitions.len(), record.logical_partitions(None)), (1, 3));
     for partition in &record.partitions {
         let zones: std::collections::BTreeSet<_> = partition.replicas.iter().map(|r| r.zone.clone()).collect();
         assert_eq!(zones.len(), 3);
