@@ -12,7 +12,7 @@ use crate::rpc::{self, PartitionCall};
 use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
 use breakwater_consensus::{Group, Groups, MemberStatus};
 use breakwater_meta::records::{LeaderRecord, NodeRecord, leader_key, to_stored};
-use breakwater_meta::{MetaClient, Mirror, Op, Txn};
+use breakwater_meta::{Compare, MetaClient, MetaError, Mirror, Op, Txn};
 use breakwater_metrics::Minute;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
 use breakwater_types::{Formats, GroupId, NodeKind, NodeName, RaftNodeId, SharedClock};
@@ -398,6 +398,20 @@ pub(super) fn wanted(tables: &Mirror, me: &NodeName) -> Result<Wanted, String> {
     Ok(wanted)
 }
 
+/// Returns whether the record was stored. The comparison keeps a delayed write from replacing that of the next leader.
+async fn store_leader(group: &Group, term: u64, record: Vec<u8>, meta: &MetaClient) -> Result<bool, MetaError> {
+    let (key, deadline) = (leader_key(group.id()), Instant::now() + Duration::from_secs(2));
+    let unchanged = match meta.get(&key, deadline).await? {
+        Some(entry) => Compare::ModRevision(key.clone(), entry.mod_revision),
+        None => Compare::Absent(key.clone()),
+    };
+    if group.leader().term != term {
+        return Ok(false);
+    }
+    let txn = Txn { compares: vec![unchanged], success: vec![Op::put(key, record)], failure: Vec::new() };
+    Ok(meta.txn(txn, deadline).await?.succeeded)
+}
+
 /// Tells the control store when this node leads a group, for routers and for people.
 async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaClient) {
     let mut told = None;
@@ -407,9 +421,8 @@ async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaCl
         if hint.leader.as_ref() == Some(&me) && told != Some(hint.term) {
             let record = LeaderRecord { group: group.id(), node: me.clone(), term: hint.term };
             if let Ok(value) = to_stored(&record) {
-                let txn = Txn { success: vec![Op::put(leader_key(group.id()), value)], ..Txn::default() };
-                match meta.txn(txn, Instant::now() + Duration::from_secs(2)).await {
-                    Ok(_) => told = Some(hint.term),
+                match store_leader(&group, hint.term, value, &meta).await {
+                    Ok(is_stored) => told = is_stored.then_some(hint.term),
                     Err(e) => tracing::debug!(error = %e, "who leads could not be told"),
                 }
             }
