@@ -65,6 +65,7 @@ impl Plan {
 impl Task for RunAssociations {
     const NAME: &'static str = "ssm.run_associations";
     const INTERVAL: Duration = POLL_INTERVAL;
+    const RECORDS: &'static [&'static [u8]] = &[PREFIX.as_bytes()];
     type State = Waiting;
 
     async fn run_once(&self, pass: &Pass, waiting: &mut Waiting) -> Result<(), TaskError> {
