@@ -47,8 +47,9 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
             write_own_pid_file(Path::new(pid_file))?;
             move_into_link_name_space(File::open(NAMESPACE_FILE)?.as_fd(), Some(LinkNameSpaceType::Network))?;
             let mut command = Command::new(program);
-            // Without the library, the edge proxies connections.
-            if install_handover_library().is_ok() {
+            if let Err(error) = install_handover_library() {
+                eprintln!("failed to install the handover library, so the edge proxies connections: {error}");
+            } else {
                 command
                     .env("LD_PRELOAD", format!("./{}", Preload::FILE))
                     .env(SOCKET_VARIABLE, NodeSockets::HANDOVER_FILE);
