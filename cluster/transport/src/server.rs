@@ -209,7 +209,7 @@ async fn serve_calls(
                     let answers = answers.clone();
                     tokio::spawn(async move {
                         if let Some(answer) = run.await {
-                            // Nobody listens any more where the stream has ended.
+                            // The receiver is gone if the stream has ended.
                             let _ = answers.send(answer).await;
                         }
                     });

@@ -121,12 +121,11 @@ pub fn has_choice(nodes: &Nodes) -> bool {
 
 /// Whether a zone has several data nodes, so that further groups can use other nodes.
 pub fn has_spare_nodes(ctx: &Context) -> bool {
-    let zones: Vec<_> = ctx.dynamo_nodes().into_iter().filter_map(|node| node.zone).collect();
-    zones.iter().collect::<BTreeSet<_>>().len() < zones.len()
+    has_choice(&with_states(ctx, []))
 }
 
-/// Whether declared throughput gets [logical partitions](super::logical) instead of groups. An operator who has
-/// switched splits by load on gets groups.
+/// Whether declared throughput gets [logical partitions](super::logical) instead of groups. It gets groups if splits
+/// by load are switched on.
 pub fn shares_groups(ctx: &Context) -> bool {
     ctx.settings.formats.active() >= breakwater_types::formats::LOGICAL_PARTITIONS
         && ctx.settings.scaling.split_by_load != Some(true)
@@ -135,7 +134,7 @@ pub fn shares_groups(ctx: &Context) -> bool {
 
 /// Returns the best nodes of each zone. A draining or unreachable node is among them only if its zone has no better.
 pub(crate) async fn nodes_for_new_replicas(ctx: &Context, deadline: Instant) -> Result<Vec<NodeRecord>, MetaError> {
-    if !has_choice(&with_states(ctx, [])) {
+    if !has_spare_nodes(ctx) {
         return Ok(ctx.dynamo_nodes());
     }
     let mut nodes = read(ctx, deadline).await?;
