@@ -27,11 +27,19 @@ NEEDS_RUNTIMES = re.compile(r"lambda|function|test_events|stack|permissions|java
 NEEDS_ENGINES = re.compile(r"rds|mysql|database|terraform|tests/clients$")
 
 
+def regular_expression(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+
+
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("scripts/test", add_help=False, allow_abbrev=False)
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--since", metavar="COMMIT")
     parser.add_argument("--share", type=int, choices=range(1, catalog.SHARES + 1), metavar="N")
+    parser.add_argument("--match", type=regular_expression, metavar="REGEX")
     parser.add_argument("--docker", action=argparse.BooleanOptionalAction)
     for flag in "--long", "--list", "--dry-run":
         parser.add_argument(flag, action="store_true")
@@ -141,6 +149,9 @@ def main() -> int:
         return 2
     except subprocess.CalledProcessError:
         # git or cargo has printed the reason.
+        return 2
+    if options.match and not (chosen := plan.matching(chosen, options.match)).jobs:
+        print("no job matches: --dry-run prints their names", file=sys.stderr)
         return 2
     for note in chosen.notes:
         print(note)

@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 from dataclasses import dataclass, field, replace
 
 import catalog
@@ -50,6 +51,15 @@ def long_file_job(file: str) -> Job:
     return Job(f"long: {short_name(file)}", "clients", (file,), short_name(file) in catalog.LONG_ONLY_FILES)
 
 
+def rehearsed_jobs() -> list[Job]:
+    """AWS's tools mostly wait, so they run beside other jobs. Only the last job runs alone."""
+    tools: dict[str, tuple[str, ...]] = {short_name(file): (file,) for file in catalog.tests_of("terraform")}
+    del tools["terraform_overload"]
+    tools["cdk and eb"] = (*map(catalog.client_file, ("stack_cdk", "beanstalk_story")), "-k", "bootstraps or as_written")
+    jobs = [Job(f"rehearsed: {name}", "rehearsed-clients", arguments, is_long=True) for name, arguments in tools.items()]
+    return [*jobs, Job("rehearsed", "rehearsed")]
+
+
 def jobs_of(part: str, tests: list[str]) -> list[Job]:
     if not tests:
         return []
@@ -63,6 +73,10 @@ def jobs_of(part: str, tests: list[str]) -> list[Job]:
     if part == "manual":
         pages = [f"[{page}]" for page in tests if catalog.is_runnable(page)]
         return [Job(part, part, ("-k", " or ".join(["not work_as_written", *pages])))]
+    if part == "terraform":
+        return [Job(short_name(file), part, (file,)) for file in tests]
+    if part == "rehearsed":
+        return rehearsed_jobs()
     if part == "units":
         return [Job(part, part, ("--workspace",))]
     return [Job(part, part, tuple(test for test in tests if test.endswith(".py")))]
@@ -134,6 +148,13 @@ def named(names: list[str], is_long: bool, share: int) -> Plan:
         else:
             raise UnknownPart(name)
     return plan
+
+
+def matching(plan: Plan, pattern: re.Pattern[str]) -> Plan:
+    """Keeps the jobs whose names match, so that a long run can be divided, or a failed job repeated."""
+    jobs = [job for job in plan.jobs if pattern.search(job.name)]
+    packages = plan.packages if any(job.step in ("lints", "units") for job in jobs) else ()
+    return Plan(jobs, packages, [*plan.notes, f"{len(jobs)} of {len(plan.jobs)} jobs match."])
 
 
 def affected(parts: list[str], is_long: bool, share: int, changed: list[str]) -> Plan:

@@ -126,3 +126,11 @@ def test_changes_include_renamed_and_untracked_files(tmp_path, monkeypatch):
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
     monkeypatch.setattr(changes, "ROOT", tmp_path)
     assert changes.changed_files("HEAD") == ["edited", "new", "old", "ä b"]
+
+
+def test_a_pattern_and_its_opposite_divide_a_long_run():
+    whole = plan.everything(plan.default_parts(is_long=True, has_docker=True), True, None, [])
+    terraform, others = (plan.matching(whole, re.compile(pattern)) for pattern in ("^terraform", "^(?!terraform)"))
+    assert [file for job in terraform.jobs for file in job.arguments] == catalog.tests_of("terraform")
+    assert sorted(job.name for job in terraform.jobs + others.jobs) == sorted({job.name for job in whole.jobs})
+    assert (terraform.packages, others.packages) == ((), ("--workspace",))

@@ -167,6 +167,8 @@ def test_an_account_is_applied_changed_in_place_and_destroyed(session, terraform
 
 
 def test_what_was_changed_behind_terraforms_back_is_put_right(session, terraform):
+    # Only IAM's resources are changed here, and Terraform would wait minutes for these.
+    terraform.variables.update(databases=False, caches=False)
     terraform.call("apply", "-auto-approve")
     iam, name = session.client("iam"), terraform.name
     iam.tag_user(UserName=f"{name}-ann", Tags=[{"Key": "stray", "Value": "1"}])
