@@ -196,8 +196,10 @@ def test_apache_gets_longer_static_paths_first():
 def test_a_cron_file_with_a_dot_gets_a_name_that_cron_reads(tmp_path):
     for name in ("plain", "shop.cron", "shop.bak", ".placeholder"):
         (tmp_path / name).touch()
+    read_by_cron = int(tmp_path.stat().st_mtime)
     for _ in range(2):
         extensions.link_cron_jobs(tmp_path)
+    assert int(tmp_path.stat().st_mtime) > read_by_cron
     links = {path.name: path.readlink().name for path in tmp_path.iterdir() if path.is_symlink()}
     assert links == {"shop_cron--link": "shop.cron"}
     (tmp_path / "shop.cron").unlink()

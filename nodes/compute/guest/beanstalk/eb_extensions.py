@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import os
 import re
 import urllib.parse
 from pathlib import Path
@@ -101,3 +102,6 @@ def link_cron_jobs(directory: Path = CRON_JOBS) -> None:
             link = path.with_name(re.sub(r"[^A-Za-z0-9_-]", "_", path.name) + CRON_LINK_SUFFIX)
             if not link.is_symlink():
                 link.symlink_to(path)
+                # cron compares this time in whole seconds, and may have read the directory in the current one.
+                changed = directory.stat().st_mtime + 1
+                os.utime(directory, (changed, changed))
