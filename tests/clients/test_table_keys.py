@@ -223,7 +223,8 @@ def test_no_write_is_lost_while_a_table_gets_a_key_under_faults(slow_region):
         region.chaos("kill", absent)
         dynamodb.update_table(TableName=table, **under(key))
         region.chaos("kill-node", region.meta_leader())
-        region.chaos("kill-node", f"dynamodb-leader:{table}")
+        # The absent node may have been the leader.
+        wait_for("a leader to kill", lambda: region.process("chaos", "kill-node", f"dynamodb-leader:{table}").returncode == 0)
         assert encryption(dynamodb, table)["Status"] == "UPDATING"
         count = len(written)
         wait_for("more writes", lambda: errors or len(written) > count + 20)
