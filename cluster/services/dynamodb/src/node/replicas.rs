@@ -414,19 +414,19 @@ async fn store_leader(group: &Group, term: u64, record: Vec<u8>, meta: &MetaClie
 
 /// Tells the control store when this node leads a group, for routers and for people.
 async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaClient) {
-    let mut told = None;
+    let mut reported_term = None;
     loop {
         let Some(group) = group.upgrade().filter(|group| !group.is_removed()) else { return };
         let hint = group.leader();
-        if hint.leader.as_ref() == Some(&me) && told != Some(hint.term) {
+        if hint.leader.as_ref() == Some(&me) && reported_term != Some(hint.term) {
             let record = LeaderRecord { group: group.id(), node: me.clone(), term: hint.term };
             if let Ok(value) = to_stored(&record) {
                 match store_leader(&group, hint.term, value, &meta).await {
-                    Ok(is_stored) => told = is_stored.then_some(hint.term),
-                    Err(e) => tracing::debug!(error = %e, "who leads could not be told"),
+                    Ok(is_stored) => reported_term = is_stored.then_some(hint.term),
+                    Err(e) => tracing::debug!(error = %e, "the leader could not be reported"),
                 }
             }
-            if told != Some(hint.term) {
+            if reported_term != Some(hint.term) {
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
             }
