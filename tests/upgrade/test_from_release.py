@@ -11,21 +11,10 @@ import psycopg
 from botocore.config import Config
 from ec2_lab import Lab, tcp_rule
 from ec2_networks import Network, wait_until_reachable
-from test_rolling import Load, create_database, formats, interrupt_upgrade, pids, upgrade, wait_until
+from test_rolling import Load, create_database, create_table, formats, interrupt_upgrade, pids, upgrade, wait_until
 
 NAME = "rolling"
 BOOT_TIME = "stat -c %Y /run/systemd/system"
-
-
-def create_table(dynamodb):
-    """Its throughput gives it several partitions, so that requests are forwarded between nodes."""
-    dynamodb.create_table(
-        TableName=NAME,
-        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
-        ProvisionedThroughput={"ReadCapacityUnits": 3000, "WriteCapacityUnits": 3000},
-    )
-    dynamodb.get_waiter("table_exists").wait(TableName=NAME, WaiterConfig={"Delay": 1})
 
 
 @contextlib.contextmanager
@@ -67,7 +56,8 @@ def test_a_released_region_serves_its_clients_while_it_is_upgraded():
     session = boto3.Session()
     dynamodb, s3 = session.client("dynamodb"), session.client("s3", config=Config(read_timeout=20))
     [previous] = set(formats().values())
-    create_table(dynamodb)
+    # This throughput gives it several partitions, so that requests are forwarded between nodes.
+    create_table(dynamodb, NAME, ProvisionedThroughput={"ReadCapacityUnits": 3000, "WriteCapacityUnits": 3000})
     database = create_database(session.client("rds"))
     before = pids()
 
@@ -77,8 +67,8 @@ def test_a_released_region_serves_its_clients_while_it_is_upgraded():
         boot_times = [instance.run(BOOT_TIME) for instance in instances]
         with Load(session, NAME) as load, writing_objects(s3) as objects:
             load.goes_on()
-            # Zone a now has a new compute-node, and zone c an old one.
             interrupt_upgrade("compute-node-b1")
+            assert pids()["compute-node-a1"] != before["compute-node-a1"]
             assert pids()["compute-node-c1"] == before["compute-node-c1"]
             assert set(formats().values()) == {previous}
             check_traffic(instances)

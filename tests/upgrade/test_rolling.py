@@ -70,6 +70,16 @@ def formats():
     return {name: host["format"] for name, host in hosts().items() if name.startswith("dynamo") and host["ready"]}
 
 
+def create_table(dynamodb, name, **capacity):
+    dynamodb.create_table(
+        TableName=name,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        **capacity,
+    )
+    dynamodb.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+
+
 def create_database(rds):
     """A Multi-AZ database with one row. Returns its URL."""
     rds.create_db_instance(
@@ -161,13 +171,7 @@ class Load:
 def test_nodes_are_replaced_under_load_and_no_client_sees_an_error():
     session = boto3.Session(profile_name=os.environ["AWS_PROFILE"])
     client = session.client("dynamodb")
-    client.create_table(
-        TableName="rolling",
-        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
-        BillingMode="PAY_PER_REQUEST",
-    )
-    client.get_waiter("table_exists").wait(TableName="rolling", WaiterConfig={"Delay": 1})
+    create_table(client, "rolling", BillingMode="PAY_PER_REQUEST")
     [previous] = set(formats().values())
 
     rds = session.client("rds")
