@@ -88,8 +88,9 @@ impl FjallEngine {
         memtable_bytes: u64,
         power_loss: Option<u64>,
     ) -> Result<Self, StorageError> {
-        if let Some(seed) = power_loss.filter(|_| dir.is_dir()) {
-            power_loss::strike(dir, seed).map_err(|e| io_error("losing unsynced pages", e))?;
+        match power_loss.filter(|_| dir.is_dir()) {
+            Some(seed) => power_loss::strike(dir, seed).map_err(|e| io_error("losing unsynced pages", e))?,
+            None => power_loss::reset(dir).map_err(|e| io_error("removing the record of syncs", e))?,
         }
         fjall_journal::repair(dir)?;
         guarded(NAME, || {

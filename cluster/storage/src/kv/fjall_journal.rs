@@ -200,10 +200,18 @@ pub(super) mod power_loss {
         fs::rename(part, mark(dir))
     }
 
+    /// Removes the record. Call it before syncs go unrecorded, or a later simulation would destroy synced pages.
+    pub(in crate::kv) fn reset(dir: &Path) -> io::Result<()> {
+        match fs::remove_file(mark(dir)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
     /// Overwrites about half of the pages behind the synced length with zeros.
     pub(in crate::kv) fn strike(dir: &Path, seed: u64) -> io::Result<()> {
         let Some(newest) = journals(dir)?.pop() else { return Ok(()) };
-        // Without a record, the store was never opened in this mode.
+        // Without a record, the store was last opened in another mode.
         let Some((journal, length)) = recorded(dir) else { return Ok(()) };
         let synced = if journal == newest { length } else { 0 };
         let end = end_of(&newest, synced)?.at;
@@ -280,6 +288,19 @@ mod tests {
             assert!(open(&dir).unwrap().get(&300u32.to_be_bytes()).unwrap().is_some());
             fs::remove_dir_all(dir).unwrap();
         }
+    }
+
+    #[test]
+    fn a_simulated_power_loss_keeps_what_was_synced_without_the_simulation() {
+        let dir = scratch("modes");
+        let open_simulated = || FjallEngine::open(&dir.join("data"), 1 << 20, 8 << 20, Some(1)).unwrap();
+        drop(open_simulated());
+        let engine = open(&dir.join("data")).unwrap();
+        (0..100).for_each(|key| put(&engine, key));
+        engine.sync().unwrap();
+        drop(engine);
+        assert!(open_simulated().get(&99u32.to_be_bytes()).unwrap().is_some());
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
