@@ -24,6 +24,12 @@ SKIPPABLE_PARTS = ("example", "package", "checkout", "machines", *DOCKER_PARTS)
 # The kernel gives all containers together the share of one process, so busy tests would starve their nodes. The story's alarm
 # needs most of a core for its database, and `broken` compiles.
 EXCLUSIVE_PARTS = ("broken", "rehearsed", "example", "package", "checkout", "article", "machines", *DOCKER_PARTS)
+# Their long tests start dozens of busy processes, which would starve other jobs for minutes, or be starved by them.
+OVERLOADING_FILES = (
+    "tests/clients/test_overload.py",
+    "tests/clients/test_rds_utilization.py",
+    "tests/terraform/test_terraform_overload.py",
+)
 # The sources of the parts that aren't in tests/PART.
 PART_FOLDERS = {
     "javascript": "tests/clients/javascript",
@@ -59,7 +65,8 @@ CLIENT_GROUPS = {
     "s3": "s3 bucket multipart",
     "iam": "iam account federation saml sessions passwords root_user signatures source_address instances",
     "trails": "trail cloudtrail story",
-    "faults": "fis injected_faults overload",
+    "faults": "fis injected_faults",
+    "overload": "overload rds_utilization",
     "rehearsal": "rehearsal",
     "keys": "kms key secret parameter rotation sealing plaintexts encryption",
     "permissions": "derived_permissions indirect_permissions tagging custodian",

@@ -127,8 +127,8 @@ def execute(chosen: Plan, options: argparse.Namespace) -> int:
     if is_default_run(options):
         runner.silence_s_max = SILENCE_S_MAX
     tests = sorted((job for job in chosen.jobs if job.step not in catalog.CHECKS), key=plan.start_order)
-    runner.run_all([job for job in tests if job.step not in catalog.EXCLUSIVE_PARTS], lanes())
-    runner.run_all([job for job in tests if job.step in catalog.EXCLUSIVE_PARTS], lanes()[:1])
+    runner.run_all([job for job in tests if not plan.runs_alone(job, options.long)], lanes())
+    runner.run_all([job for job in tests if plan.runs_alone(job, options.long)], lanes()[:1])
     notes = retry(runner, logs / "deferred")
     if runner.stopping.is_set() and not runner.has_failed():
         print("Interrupted.")

@@ -42,6 +42,11 @@ def start_order(job: Job) -> tuple[bool, bool]:
     return job.start_s_max < math.inf, job.name not in catalog.SLOW_JOBS and not job.name.startswith("long: ")
 
 
+def runs_alone(job: Job, is_long: bool) -> bool:
+    overloads = (is_long or job.step == "terraform") and any(file in catalog.OVERLOADING_FILES for file in job.arguments)
+    return overloads or job.step in catalog.EXCLUSIVE_PARTS
+
+
 def short_name(test: str) -> str:
     """A page keeps its path, because many pages have the same file name."""
     return test if test.endswith(".md") else os.path.basename(test).removeprefix("test_").removesuffix(".py")

@@ -134,3 +134,9 @@ def test_a_pattern_and_its_opposite_divide_a_long_run():
     assert [file for job in terraform.jobs for file in job.arguments] == catalog.tests_of("terraform")
     assert sorted(job.name for job in terraform.jobs + others.jobs) == sorted({job.name for job in whole.jobs})
     assert (terraform.packages, others.packages) == ((), ("--workspace",))
+
+
+def test_jobs_that_overload_the_machine_run_alone():
+    jobs = plan.everything(["clients", "terraform"], True, None, []).jobs
+    assert [job.name for job in jobs if plan.runs_alone(job, is_long=True)] == ["clients: overload", "terraform_overload"]
+    assert [job.name for job in jobs if plan.runs_alone(job, is_long=False)] == ["terraform_overload"]
