@@ -164,7 +164,7 @@ def test_a_restarted_node_takes_over_its_networks(site):
 
 def test_a_router_is_removed_with_its_last_instance(site):
     def routers():
-        return list(host_directory(site, site.app.host).glob("*/routers/*"))
+        return list(host_directory(site, site.app.host).glob(f"*/routers/*-{site.vpc.id}"))
 
     assert len(routers()) == 1
     address = site.app.public_address
