@@ -159,6 +159,10 @@ class Instance:
         """The same as root. The script stops at its first failure."""
         return self.run(f"sudo bash -ec {shlex.quote(script)}", stdin, timeout_s)
 
+    def assert_no_failed_units(self) -> None:
+        state = self.ssh("systemctl is-system-running --wait").stdout.strip()
+        assert state == "running", f"{state}: {self.ssh('sudo systemctl status --failed --lines=30').stdout}"
+
     def stop(self, **members: Any) -> "Instance":
         self.ec2.stop_instances(InstanceIds=[self.id], **members)
         self.ssh_address = None

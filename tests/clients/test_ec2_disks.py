@@ -159,7 +159,7 @@ def test_a_volume_is_formatted_and_mounted_again_at_boot(lab, instance):
     instance.stop().start()
     assert instance.run("stat -c %U /data/home/file; cat /data/home/file").split() == ["admin", "stored"]
     assert {"nodev", "noexec"} <= set(instance.run("findmnt -no OPTIONS /data").split(","))
-    assert instance.run("systemctl is-system-running --wait") == "running"
+    instance.assert_no_failed_units()
     instance.sudo("mount -o remount,ro /data")
     assert "Read-only" in instance.ssh("touch /data/home/other").stderr
     instance.sudo("umount /dev/sdf; mount /data; umount /data; sed -i '/nofail/d' /etc/fstab")

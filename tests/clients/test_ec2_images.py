@@ -215,7 +215,7 @@ def test_every_part_of_user_data_runs_and_reports_on_the_console(session, instan
 
 def test_an_instance_has_its_names_users_and_environment(session, instance):
     assert instance.run("hostname -f") == instance.describe()["PrivateDnsName"]
-    assert instance.run("systemctl is-system-running --wait") == "running"
+    instance.assert_no_failed_units()
     for prefix in ("", "sudo", "sudo -i", "sudo systemd-run -q --pipe"):
         assert instance.run(f"{prefix} printenv AWS_REGION AWS_ENDPOINT_URL").split() == [
             session.region_name,
@@ -337,7 +337,7 @@ def test_postgresql_is_down_once_it_is_stopped_and_yum_does_not_start_it(lab):
     server.sudo("systemctl start postgresql; pg_isready; systemctl restart postgresql; pg_isready")
     assert server.ssh("sudo systemctl stop postgresql && pgrep -x postgres").returncode == 1
     assert "postgresql-15 is already the newest" in server.sudo("yum update -y postgresql")
-    assert server.run("systemctl is-system-running") == "running"
+    server.assert_no_failed_units()
     server.sudo("systemctl start postgresql; pg_isready")
 
 

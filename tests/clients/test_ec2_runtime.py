@@ -79,7 +79,7 @@ def instance_status(instance):
 
 def test_systemd_boots_and_runs_user_data(instance):
     assert "Multi-User System" in instance.wait_for_console("user data has 42")
-    assert instance.ssh("systemctl is-system-running --wait").stdout.strip() == "running", instance.sudo("systemctl --failed")
+    instance.assert_no_failed_units()
     variables = instance.sudo("cat /proc/1/environ").split("\0")
     assert {variable.partition("=")[0] for variable in variables if variable} == {"TERM", "container"}
     assert instance.ssh(f"sudo test -e {HOSTS}").returncode == 1
