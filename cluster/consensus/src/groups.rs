@@ -1,7 +1,7 @@
 //! All groups of a process.
 
 use crate::elections::Elections;
-use crate::group::{Group, NEVER, Progress};
+use crate::group::{Group, GroupStatus, NEVER, Progress};
 use crate::heartbeats::send_heartbeats;
 use crate::keys::{group_range, owner};
 use crate::log::{GroupLog, io_error};
@@ -110,6 +110,8 @@ pub struct Groups {
     store: Arc<dyn Engine>,
     pub(crate) settings: Settings,
     groups: RwLock<HashMap<GroupId, Arc<Group>>>,
+    /// The errors of replicas whose last start failed.
+    failed: RwLock<HashMap<GroupId, String>>,
     pub(crate) proposals: Arc<AtomicU64>,
     woken: Arc<Notify>,
     /// Replicas share it while they apply a batch; see [`Groups::pause`].
@@ -133,6 +135,7 @@ impl Groups {
             store,
             settings,
             groups: RwLock::default(),
+            failed: RwLock::default(),
             proposals: Arc::default(),
             woken: Arc::default(),
             applying: Arc::default(),
@@ -202,6 +205,23 @@ impl Groups {
         self.groups.read().values().cloned().collect()
     }
 
+    /// In the order of the groups' ids. A replica that failed to start counts as stopped.
+    pub fn statuses(&self) -> Vec<GroupStatus> {
+        let mut all = Vec::from_iter(self.all().iter().map(|group| group.status()));
+        all.extend(self.failed.read().iter().map(|(id, error)| GroupStatus {
+            group: *id,
+            role: "stopped",
+            leader: None,
+            term: 0,
+            applied: 0,
+            last_log: 0,
+            stopped: Some(format!("failed to start: {error}")),
+            members: Vec::new(),
+        }));
+        all.sort_by_key(|status| status.group);
+        all
+    }
+
     pub fn get(&self, id: GroupId) -> Option<Arc<Group>> {
         self.groups.read().get(&id).cloned()
     }
@@ -233,6 +253,21 @@ impl Groups {
             Some(group) => return Err(StartError::Raft(id, format!("is running as member {}", group.member))),
             None => self.claim(id, member).await.map_err(|e| StartError::Storage(id, e))?,
         }
+        let started = self.start_claimed(id, member, app, founders).await;
+        match &started {
+            Ok(_) => self.failed.write().remove(&id),
+            Err(e) => self.failed.write().insert(id, e.to_string()),
+        };
+        started
+    }
+
+    async fn start_claimed(
+        &self,
+        id: GroupId,
+        member: RaftNodeId,
+        app: Arc<dyn StateMachine>,
+        founders: BTreeMap<RaftNodeId, NodeName>,
+    ) -> Result<Arc<Group>, StartError> {
         let state = State::open(id, self.store.clone(), app).map_err(|e| StartError::Storage(id, e))?;
         let (snapshot_entries, kept_entries) = match state.app.log_is_heavy() {
             true => (self.settings.snapshot_entries / HEAVY, self.settings.kept_entries / HEAVY),
@@ -281,6 +316,12 @@ impl Groups {
         let raft = Raft::new(member, config, network, log.clone(), machine)
             .await
             .map_err(|e| StartError::Raft(id, e.to_string()))?;
+        if had_log {
+            // Raft has replayed the log, and takes the resulting state for a snapshot up to which it may purge. Nothing asks
+            // for a purge before the group is registered below.
+            raft.runtime_config().elect(false);
+            state.sync().await.map_err(|e| StartError::Storage(id, e))?;
+        }
         if founders.contains_key(&member) {
             let members: BTreeMap<u64, Member> = founders.into_iter().map(|(id, name)| (id, Member { name })).collect();
             if !raft.is_initialized().await.map_err(|e| StartError::Raft(id, e.to_string()))?
@@ -325,6 +366,7 @@ impl Groups {
     /// Stops a replica, keeping what it stored.
     #[boxed]
     pub async fn stop(&self, id: GroupId) {
+        self.failed.write().remove(&id);
         let group = self.groups.write().remove(&id);
         if let Some(group) = group
             && let Err(e) = group.raft.shutdown().await

@@ -143,6 +143,12 @@ impl State {
         Ok((meta, Snapshot::Local { view: Arc::from(view), prefix: *prefix }))
     }
 
+    /// Makes everything that was applied durable.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        let store = self.store.clone();
+        tokio::task::spawn_blocking(move || store.sync()).await.map_err(io::Error::other)?.map_err(io_error)
+    }
+
     /// Makes a received snapshot the state. Blocks for the disk.
     fn install(&self, staged: Staged, applied: AppliedRecord) -> io::Result<()> {
         let prefix = KeyPrefix::new(self.group, staged.generation);
@@ -306,8 +312,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     ) -> Result<openraft::type_config::alias::SnapshotOf<TypeConfig, Snapshot>, io::Error> {
         // The view is taken before the sync: all that it shows is durable afterwards.
         let (meta, snapshot) = self.state.snapshot()?;
-        let store = self.state.store.clone();
-        tokio::task::spawn_blocking(move || store.sync()).await.map_err(io::Error::other)?.map_err(io_error)?;
+        self.state.sync().await?;
         Ok(openraft::storage::Snapshot { meta, snapshot })
     }
 }

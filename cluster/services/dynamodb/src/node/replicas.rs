@@ -51,8 +51,7 @@ pub fn status_of(groups: &Groups, what: impl Fn(GroupId) -> String) -> Value {
 
 /// A member's `raft_id` is that of its disk, so that it equals its host's unless the host has lost the replica.
 fn describe(groups: &Groups, what: impl Fn(GroupId) -> String, nodes: &[NodeRecord]) -> Value {
-    let mut all: Vec<_> = groups.all().into_iter().map(|g| g.status()).collect();
-    all.sort_by_key(|s| s.group);
+    let all = groups.statuses();
     let member = |m: &MemberStatus| {
         let disk = nodes.iter().find(|node| node.name == m.node && is_on_disk(m.raft_id, node.raft_id));
         json!({"node": m.node, "raft_id": disk.map_or(m.raft_id, |node| node.raft_id), "member_id": m.raft_id,
