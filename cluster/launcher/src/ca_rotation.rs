@@ -91,7 +91,7 @@ pub fn run(region: &Region, mode: Mode, report: &mut dyn FnMut(&str)) -> Result<
             Ok(())
         })?;
     }
-    sleep(crate::load::stretch(RENEWAL_DELAY));
+    sleep(breakwater_runtime::load::stretch(RENEWAL_DELAY));
     // A host opens its connections again, so one zone does at a time.
     let mut hosts = Vec::from_iter(&region.hosts);
     hosts.sort_by_key(|host| &host.zone);

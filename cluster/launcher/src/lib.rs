@@ -29,7 +29,6 @@ mod hosts;
 mod init_hooks;
 mod instances;
 mod last_error;
-mod load;
 mod logs;
 mod names;
 mod node_settings;

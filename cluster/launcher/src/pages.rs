@@ -21,7 +21,7 @@ fn exchange(mut stream: impl Read + Write, head: &str, body: &str) -> Result<(u1
 }
 
 fn connect(address: SocketAddr, timeout: Duration) -> Result<TcpStream> {
-    let timeout = crate::load::stretch(timeout);
+    let timeout = breakwater_runtime::load::stretch(timeout);
     let stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
@@ -64,7 +64,7 @@ pub fn admin(socket: &Path, path: &str, body: &str) -> Result<String, AdminError
 pub fn admin_within(socket: &Path, path: &str, body: &str, timeout: Duration) -> Result<String, AdminError> {
     let ask = || {
         let stream = UnixStream::connect(socket)?;
-        stream.set_read_timeout(Some(crate::load::stretch(timeout)))?;
+        stream.set_read_timeout(Some(breakwater_runtime::load::stretch(timeout)))?;
         exchange(stream, &format!("POST {path} HTTP/1.1\r\nHost: node"), body)
     };
     match ask().map_err(AdminError::NoAnswer)? {

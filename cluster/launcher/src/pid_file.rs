@@ -79,7 +79,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     fn wait_for(what: impl Fn() -> bool) {
-        let deadline = Instant::now() + crate::load::stretch(Duration::from_secs(20));
+        let deadline = Instant::now() + breakwater_runtime::load::stretch(Duration::from_secs(20));
         while !what() {
             assert!(Instant::now() < deadline);
             std::thread::sleep(Duration::from_millis(5));

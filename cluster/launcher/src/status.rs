@@ -117,7 +117,7 @@ impl Status {
                 .collect()
         });
         let mut status = Status::of(hosts);
-        status.warnings.extend(crate::load::Load::read().and_then(crate::load::Load::warning));
+        status.warnings.extend(breakwater_runtime::load::Load::read().and_then(|load| load.warning()));
         status
     }
 

@@ -1,9 +1,10 @@
 //! Collects the replicas that control nodes and data nodes have. It needs no quorum.
 
 use crate::hosts::METRICS_PORT;
-use crate::{Host, Region, load};
+use crate::{Host, Region};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_backup_contract::{BACKUP_SOCKET, Client, Inventory, NodeReplicas, Replica, Request};
+use breakwater_runtime::load;
 use breakwater_types::{GroupId, NodeKind, NodeName};
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! Waits for hosts to be ready, or to fail.
 
 use crate::hosts::METRICS_PORT;
-use crate::load::{self, Load};
 use crate::{Host, Region, Status};
 use anyhow::{Result, bail};
 use breakwater_membership::Failure;
+use breakwater_runtime::load::{self, Load};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 

@@ -3,6 +3,7 @@
 use crate::liveness::{HUNG_MIN, Liveness, Observation, Reported, evaluate};
 use crate::probe;
 use breakwater_node::Named;
+use breakwater_runtime::load;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::{Mutex, RwLock};
@@ -221,7 +222,7 @@ impl Backends {
         let all = self.all.read();
         let observed: Vec<Observation> = all.iter().map(|b| b.observe(now)).collect();
         for (index, backend) in all.iter().enumerate() {
-            let new = evaluate(&observed, index);
+            let new = evaluate(&observed, index, load::recent_factor);
             let changed = backend.liveness.send_if_modified(|old| std::mem::replace(old, new) != new);
             if changed {
                 self.changed.notify_one();

@@ -43,16 +43,18 @@ pub enum Liveness {
     Down,
 }
 
-/// Returns the liveness of `all[index]`.
-pub fn evaluate(all: &[Observation], index: usize) -> Liveness {
+/// Returns the liveness of `all[index]`. `load` returns how many times slower than normal this machine is.
+pub fn evaluate(all: &[Observation], index: usize, load: impl Fn() -> f64) -> Liveness {
     let this = all[index];
     let others = || all.iter().enumerate().filter(|(n, other)| *n != index && other.reported == Reported::Ready);
     let least_silence = others().map(|(_, other)| other.silence).min();
     let least_delay = others().map(|(_, other)| other.silence.max(other.recent_delay)).min();
     let excused = (2 * this.recent_delay).clamp(HUNG_MIN, OWN_DELAY_MAX);
+    let is_late = least_delay.is_some_and(|delay| this.silence > excused.max(4 * delay));
     match this.reported {
         Reported::Down => Liveness::Down,
-        _ if least_delay.is_some_and(|delay| this.silence > excused.max(4 * delay)) => Liveness::Hung,
+        // An overloaded machine wakes idle front doors on time, and starves the one that has work.
+        _ if is_late && this.silence > HUNG_MIN.mul_f64(load()) => Liveness::Hung,
         Reported::Ready if least_silence.is_none_or(|least| this.silence <= SLOW.max(2 * least)) => Liveness::Accepting,
         Reported::Ready | Reported::NotReady => Liveness::Alive,
     }
@@ -69,7 +71,7 @@ mod tests {
     }
 
     fn of_all(all: [Observation; 3]) -> [Liveness; 3] {
-        [0, 1, 2].map(|index| evaluate(&all, index))
+        [0, 1, 2].map(|index| evaluate(&all, index, || 1.0))
     }
 
     #[test]
@@ -85,6 +87,12 @@ mod tests {
         assert_eq!(of_all([ready(3_000, 0), ready(2_500, 0), ready(4_000, 0)]), [Accepting; 3]);
         assert_eq!(of_all([ready(3_000, 0), ready(0, 2_000), ready(0, 1_000)]), [Alive, Accepting, Accepting]);
         assert_eq!(of_all([ready(3_000, 2_000), ready(0, 0), ready(0, 0)]), [Alive, Accepting, Accepting]);
+    }
+
+    #[test]
+    fn the_only_busy_front_door_of_an_overloaded_machine_gets_more_time() {
+        let after = |silence_ms| evaluate(&[ready(silence_ms, 0), ready(0, 0), ready(0, 0)], 0, || 4.0);
+        assert_eq!([after(3_000), after(3_300)], [Alive, Hung]);
     }
 
     #[test]

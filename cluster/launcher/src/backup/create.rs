@@ -2,16 +2,17 @@
 
 use super::progress::{Progress, Report};
 use super::{Description, Location, coverage};
+use crate::Region;
 use crate::faults::now_unix_ms;
 use crate::region::{create_folder, host_plans, write_private};
 use crate::status::format_bytes;
 use crate::survey::{self, Survey};
 use crate::waiting::retry;
-use crate::{Region, load};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use breakwater_backup_contract::{Client, Export, Inventory, Item, Pending, Request, Resource};
 use breakwater_identity::{RegionKeys, write_secret};
 use breakwater_repository::{Key, Manifest, Repository, Stream, Writer};
+use breakwater_runtime::load;
 use breakwater_types::{NodeKind, NodeName, rfc3339_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,8 +3,9 @@
 use super::discovery::{Discovery, HookKind, discover};
 use super::overlay::Overlay;
 use super::{process, stacks};
-use crate::{load, pid_file};
+use crate::pid_file;
 use anyhow::Result;
+use breakwater_runtime::load;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;

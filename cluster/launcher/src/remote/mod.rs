@@ -6,13 +6,14 @@ mod keys;
 
 pub use driver::Agents;
 
+use crate::Host;
 use crate::region::write_private;
-use crate::{Host, load};
 use anyhow::{Context, Result, anyhow, ensure};
 use breakwater_hosts_contract::{KINDS, Port};
 use breakwater_membership::{
     Certificate, Change, Connection, Description, Failure, HostRequest, Request, Tls, View, resolve,
 };
+use breakwater_runtime::load;
 use breakwater_types::{NodeKind, NodeName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

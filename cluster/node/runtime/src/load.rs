@@ -1,4 +1,6 @@
-//! How busy this machine is. The launcher waits longer on an overloaded one, and says so.
+//! How busy this machine is, for a process that waits for another one on it.
+//!
+//! A process that mostly sleeps is woken on time while a busy one starves, so its own [`crate::slowdown`] shows nothing.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ const LOAD_PER_PROCESSOR_MAX: f64 = 4.0;
 const FACTOR_MAX: f64 = 10.0;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Load {
+pub struct Load {
     average: f64,
     /// The average takes a minute to follow a change.
     runnable: f64,
@@ -16,7 +18,7 @@ pub(crate) struct Load {
 
 impl Load {
     /// None if `/proc` can't be read.
-    pub(crate) fn read() -> Option<Load> {
+    pub fn read() -> Option<Load> {
         let read = |path| std::fs::read_to_string(path).ok();
         Load::parse(&read("/proc/loadavg")?, &read("/proc/stat")?)
     }
@@ -36,7 +38,7 @@ impl Load {
     }
 
     /// A region's own timers can make many threads runnable for a moment, so both figures must be high.
-    pub(crate) fn warning(self) -> Option<String> {
+    pub fn warning(self) -> Option<String> {
         (self.factor_at(self.runnable.min(2.0 * self.average)) > 1.0).then(|| {
             format!(
                 "the machine is overloaded: {} threads compete for {} processors, and the load average is {:.0}",
@@ -47,11 +49,16 @@ impl Load {
 }
 
 /// How many times longer than on a quiet machine a wait may take.
-pub(crate) fn factor() -> f64 {
+pub fn factor() -> f64 {
     Load::read().map_or(1.0, |load| load.factor_at(load.runnable))
 }
 
-pub(crate) fn stretch(timeout: Duration) -> Duration {
+/// Like [`factor`], but it doesn't drop in a quiet moment. For a timeout that is evaluated repeatedly.
+pub fn recent_factor() -> f64 {
+    Load::read().map_or(1.0, |load| load.factor_at(load.runnable.max(load.average)))
+}
+
+pub fn stretch(timeout: Duration) -> Duration {
     timeout.mul_f64(factor())
 }
 
