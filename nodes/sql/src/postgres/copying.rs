@@ -204,16 +204,20 @@ impl Database<Postgres> {
             programs.chown(&path)?;
         }
         credentials::install(programs, &staging, (&self.host, &self.id), primary.external.as_ref())?;
+        // As for `initdb`, one sync of the disk replaces those of each file.
+        let is_encrypted = self.mount.is_some();
         let arguments = |visible_dir: &str| {
             let fixed = ["-w", "-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
             let target = [format!("{visible_dir}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(visible_dir)];
-            fixed.into_iter().chain(target).collect()
+            fixed.into_iter().chain(target).chain(is_encrypted.then(|| "--no-sync".to_owned())).collect()
         };
-        let copy = programs.run(&staging, "pg_basebackup", arguments, COPY_TIMEOUT);
+        let copy = async {
+            programs.run(&staging, "pg_basebackup", arguments, COPY_TIMEOUT).await?;
+            if is_encrypted { self.sync_disk().await } else { Ok(()) }
+        };
         self.unless_superseded(record, source, copy)
             .await
-            .and_then(|copied| Ok(copied?))
-            .map(drop)
+            .and_then(|copied| copied)
             .inspect_err(|_| self.remove_staging())
     }
 
