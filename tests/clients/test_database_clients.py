@@ -8,7 +8,7 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from database_hosts import Server
-from databases import PASSWORD, ask, create, delete, describe, has_standby
+from databases import PASSWORD, ask, available, create, delete, describe, has_standby
 from identities import ONCE
 from own_region import wait_for
 from sqlalchemy import orm
@@ -74,6 +74,7 @@ def test_a_pool_of_sqlalchemy_survives_a_failover(rds, instance, environment):
     before = has_standby(rds, instance)
     rds.reboot_db_instance(DBInstanceIdentifier=instance, ForceFailover=True)
     wait_for("the standby leads", lambda: describe(rds, instance)["AvailabilityZone"] == before[1])
+    available(rds, instance)
 
     def total():
         try:

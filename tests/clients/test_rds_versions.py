@@ -7,7 +7,7 @@ import tempfile
 
 import psycopg
 import pytest
-from databases import PASSWORD, ask, ask_again, available, create, delete, describe
+from databases import PASSWORD, ask, ask_again, available, create, delete, describe, has_standby
 from ec2_lab import long_only
 from own_region import OwnRegion, wait_for
 
@@ -44,7 +44,7 @@ def test_version_13_is_downloaded_and_fails_over(session):
     rds = session.client("rds")
     instance = create(rds, EngineVersion="13.15", MultiAZ=True, StorageEncrypted=True)
     try:
-        zone = describe(rds, instance)["AvailabilityZone"]
+        zone, _ = has_standby(rds, instance)
         ask(session, rds, instance, "CREATE TABLE t AS SELECT left(current_setting('server_version'), 3)")
         rds.reboot_db_instance(DBInstanceIdentifier=instance, ForceFailover=True)
         wait_for("the failover", lambda: describe(rds, instance)["AvailabilityZone"] != zone)
