@@ -103,6 +103,7 @@ def retry(runner: Runner, deferred: pathlib.Path) -> list[str]:
         is_long = plan.long_file_job(test.partition("::")[0]).is_long
         if runner.run(Job(f"retry of {test}", "without-retries", (test,), is_long), lanes()[0]):
             notes.append(f"Failed once and passed alone; make it independent of the host's speed: {test}")
+            notes += [f"    {reason}" for reason in report.reasons(runner.results, test)]
     return notes
 
 

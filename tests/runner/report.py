@@ -34,6 +34,13 @@ def failures(log: str) -> list[str]:
     return list(dict.fromkeys(line.strip()[:300] for line in lines if FAILURE.match(line))) or lines[-TAIL_LINES:]
 
 
+def reasons(results: list[Result], test: str) -> list[str]:
+    """Why pytest reported a test as failed, in any of the jobs that ran."""
+    reported = re.compile(rf"^(?:FAILED|ERROR) {re.escape(test)} - (.{{1,300}})", re.MULTILINE)
+    logs = [result.log.read_text(errors="replace") for result in results if result.outcome != "omitted"]
+    return [reason for log in logs for reason in reported.findall(log)]
+
+
 def summary(results: list[Result], notes: list[str], seconds: float) -> str:
     lines = ["", "== durations, in minutes; jobs overlap"]
     lines += [f"{duration(result.seconds):>7}  {result.outcome:8}{result.name}" for result in results]

@@ -95,3 +95,10 @@ def test_deferred_failures_must_be_few_and_pass_alone(runner, tmp_path, tests, h
     (tmp_path / "deferred").write_text("\n".join(tests))
     main.retry(runner, tmp_path / "deferred")
     assert runner.results and runner.has_failed() == has_failed
+
+
+def test_a_retried_test_is_listed_with_its_first_failure(runner, tmp_path):
+    (tmp_path / "deferred").write_text("true")
+    (tmp_path / "first.log").write_text("FAILED other - another reason\nFAILED true - never: the failover\n")
+    runner.results.append(report.Result("clients", "passed", 1, tmp_path / "first.log"))
+    assert main.retry(runner, tmp_path / "deferred")[1:] == ["    never: the failover"]
