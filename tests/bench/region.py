@@ -12,8 +12,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 BREAKWATER = os.environ.get("BREAKWATER_BIN", str(ROOT / "target/release/breakwater"))
 
 
-def breakwater(*words, check=True):
-    return subprocess.run([BREAKWATER, *words], check=check, timeout=120, capture_output=True, text=True).stdout
+def breakwater(*words, check=True, timeout_s=120):
+    return subprocess.run([BREAKWATER, *words], check=check, timeout=timeout_s, capture_output=True, text=True).stdout
 
 
 def hosts():

@@ -97,7 +97,7 @@ def split(table: str) -> dict[str, Any]:
 
     def split_and_wait() -> None:
         began = time.monotonic()
-        breakwater("chaos", "split", table)
+        breakwater("chaos", "split", table, timeout_s=SPLIT_TIMEOUT_S)
         while not (lines := set(logged_splits()) - earlier):
             assert time.monotonic() - began < SPLIT_TIMEOUT_S, "the split timed out"
             time.sleep(POLL_INTERVAL_S)
