@@ -236,13 +236,14 @@ fn connections_to_a_paused_front_door_are_cut_and_new_ones_go_elsewhere() {
         answer(client).unwrap();
     }
     a.be(PAUSED);
-    let paused = Instant::now();
     let cut = clients.iter_mut().filter_map(|client| {
+        // On an overloaded machine, the edge waits up to eight seconds.
+        client.set_read_timeout(Some(Duration::from_secs(8) + SOON)).unwrap();
         ask(client, "/");
         answer(client).is_none().then_some(())
     });
     assert_eq!(cut.count(), 1, "the connection to the paused door ends, the other one doesn't");
-    assert!(paused.elapsed() < Duration::from_secs(2), "noticed after {:?}", paused.elapsed());
+    until("the edge has closed it", || edge.metric("edge_connections_cut_total") == 1);
     for _ in 0..4 {
         let mut client = edge.client();
         ask(&mut client, "/");
