@@ -210,6 +210,9 @@ def test_a_former_primary_and_a_replica_whose_wal_is_gone_are_copied_again(sessi
         if LONG:
             ask(session, rds, pair, "CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 700000)")
         Server(rds, pair).remove_wal()
+    if LONG:
+        # More than a gigabyte is transferred three times: for the replica, by pg_rewind, and for the standby.
+        wait_for("the copies", lambda: all(zones(rds, pair)), 300)
     assert has_standby(rds, pair) == (standby, primary)
     tables = "SELECT 1 FROM pg_tables WHERE tablename = 'missed'"
     wait_for("the replica has caught up", lambda: ask_again(session, rds, replica, tables))
