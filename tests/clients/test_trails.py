@@ -4,6 +4,7 @@ of digests, and finds what was changed, removed or put in another's place."""
 import base64
 import collections
 import concurrent.futures
+import configparser
 import datetime
 import gzip
 import io
@@ -634,6 +635,35 @@ def test_a_trails_own_key_encrypts_its_files_and_none_is_stored_without_it(regio
     wait_for("the bucket's error", lambda: error() == "NoSuchBucket")
     assert "KmsKeyId" not in trails.update_trail(Name=name, KmsKeyId="")
     wait_for("a delivery", lambda: error() is None)
+
+
+def test_the_owner_of_a_bucket_gets_data_events_that_name_object_and_bucket(region, trails, trail):
+    s3, bucket, other = client(region, "s3"), "b" + uuid.uuid4().hex[:8], "777788889999"
+    arn = f"arn:aws:s3:::{bucket}"
+    region.run("account", "create", other, "--profile", "reader")
+    profiles = configparser.ConfigParser()
+    profiles.read(region.directory / "credentials")
+    reader = new_session(**profiles["reader"]).client("s3", endpoint_url=s3.meta.endpoint_url, config=ONCE)
+    s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(allow("s3:GetObject", f"{arn}/*", Principal={"AWS": other})))
+    selector = {"IncludeManagementEvents": False, "DataResources": [{"Type": "AWS::S3::Object", "Values": [f"{arn}/"]}]}
+    trails.put_event_selectors(TrailName=trail["Name"], EventSelectors=[selector])
+
+    def recorded():
+        """Nodes learn of the selector, the account and the policy a moment later."""
+        s3.put_object(Bucket=bucket, Key="a/b")
+        s3.list_objects(Bucket=bucket)
+        outcome(reader.head_object, Bucket=bucket, Key="a/b")
+        events = {event["eventName"]: event for event in records(region, trail["S3BucketName"])}
+        return {"PutBucketPolicy", "PutObject", "ListObjects", "HeadObject"} <= set(events) and events
+
+    events = wait_for("an event of each call", recorded)
+    of_bucket = {"accountId": ACCOUNT, "type": "AWS::S3::Bucket", "ARN": arn}
+    of_object = {"type": "AWS::S3::Object", "ARN": f"{arn}/a/b"}
+    assert events["PutObject"]["resources"] == events["HeadObject"]["resources"] == [of_object, of_bucket]
+    assert events["PutBucketPolicy"]["resources"] == events["ListObjects"]["resources"] == [of_bucket]
+    caller = events["HeadObject"]["userIdentity"]
+    assert (caller["type"], caller["accountId"], events["HeadObject"]["recipientAccountId"]) == ("AWSAccount", other, ACCOUNT)
 
 
 @long_only

@@ -3,7 +3,7 @@
 
 use crate::trails::{self, Facts, Trail};
 use arc_swap::ArcSwap;
-use breakwater_aws::audit::{DataCall, Pending, typed_resources};
+use breakwater_aws::audit::{DataCall, Pending, data_resources};
 use breakwater_aws::{AwsError, Call, Event};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::from_stored;
@@ -56,7 +56,7 @@ impl DataEvents {
     pub fn of(&self, call: &Call, outcome: Result<(), &AwsError>) -> Vec<Event> {
         let Some(pending) = &call.audit else { return Vec::new() };
         let trails = self.trails.load();
-        let resources = typed_resources(&pending.resources.lock());
+        let resources = data_resources(&pending.resources.lock());
         let resources: Vec<(&str, &str)> = resources.iter().map(|(kind, arn)| (*kind, arn.as_str())).collect();
         let source = format!("{}.amazonaws.com", pending.service);
         let facts = Facts {
@@ -72,7 +72,7 @@ impl DataEvents {
         let wants =
             |account: &AccountId| trails.iter().any(|t| t.account == *account && t.wants.selectors.select(&facts));
         let owners = resources.iter().filter_map(|(_, arn)| arn.split(':').nth(4));
-        let mut owners = owners.filter_map(|owner| AccountId::new(owner).ok());
+        let mut owners = owners.filter_map(|owner| AccountId::new(owner).ok()).chain(pending.owner.get().cloned());
         if !wants(&call.principal.account) && !owners.any(|owner| wants(&owner)) {
             return Vec::new();
         }

@@ -7,9 +7,11 @@
 
 pub(crate) mod elements;
 mod record;
+mod record_resources;
 mod resource_types;
 
 pub use elements::{SECRETS, answer_time, omitted};
+pub use record_resources::data_resources;
 pub use resource_types::{NameInArn, TrailType, register_trail_types, resource_of};
 
 use crate::arn::Arn;
@@ -138,6 +140,8 @@ pub struct Pending {
     /// The body of a data call.
     pub data: Option<Bytes>,
     pub resources: Mutex<Vec<String>>,
+    /// The account of the bucket that the call addresses. S3's ARNs name no account.
+    pub owner: OnceLock<AccountId>,
     /// Who calls an operation that needs no signature, once that is proved.
     pub federated: OnceLock<Federated>,
     pub written: AtomicBool,

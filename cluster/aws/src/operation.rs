@@ -364,6 +364,10 @@ impl Needs<'_> {
         let decide = |part: &Part<'_>| {
             if let Some(audit) = &call.audit {
                 audit.concerns(&part.resource);
+                // The first part is the call's own bucket or object. The source of a copy comes later.
+                if let Some(owner) = part.owner.as_ref().filter(|_| audit.service == "s3") {
+                    audit.owner.get_or_init(|| owner.clone());
+                }
             }
             // The keys of another service's action, as `kms:Decrypt`, are listed by that service.
             let is_own_action = part.action.split(':').next() == self.action.split(':').next();

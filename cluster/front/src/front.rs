@@ -593,6 +593,7 @@ impl Front {
                 more: Default::default(),
                 data,
                 resources: Default::default(),
+                owner: Default::default(),
                 federated: Default::default(),
                 written: AtomicBool::new(false),
             })

@@ -2,7 +2,7 @@
 //! serialized member by member, which is cheaper than building a tree of values.
 
 use super::elements::{ELEMENTS_BYTES_MAX, Members, elements, omitted, shortened, told_text};
-use super::{DataCall, Event, Pending, ROLE_DELIVERY, typed_resources, uuid};
+use super::{DataCall, Event, Pending, ROLE_DELIVERY, record_resources, uuid};
 use crate::call::{Call, Federated, Identity};
 use crate::error::AwsError;
 use breakwater_policy::CallerKind;
@@ -17,8 +17,6 @@ const EVENT_VERSION: &str = "1.11";
 /// such calls, and they must not use up the space for events that record changes.
 const FAILED_BYTES_MAX: usize = 16 * 1024;
 const UNAUTHENTICATED_BYTES_MAX: usize = 2 * 1024;
-/// The maximum number of resources that one record lists.
-const RESOURCES_MAX: usize = 20;
 /// The initial capacity of a record. Most records are shorter.
 const TYPICAL_BYTES: usize = 1_536;
 
@@ -54,16 +52,6 @@ impl Object {
         self.0.push(b'}');
         String::from_utf8(self.0).unwrap_or_default()
     }
-}
-
-#[derive(Serialize)]
-struct Resource<'a> {
-    #[serde(rename = "accountId")]
-    account: &'a str,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    #[serde(rename = "ARN")]
-    arn: &'a str,
 }
 
 /// The parts of a record that depend on which account receives it.
@@ -111,8 +99,9 @@ impl Call {
         };
         let own = role_account.as_ref().unwrap_or(&self.principal.account);
         let done = outcome.is_ok();
-        let other =
-            resources.iter().filter_map(|arn| arn.split(':').nth(4)).find(|a| !a.is_empty() && *a != own.as_str());
+        let named = resources.iter().filter_map(|arn| arn.split(':').nth(4));
+        let mut owners = pending.owner.get().map(AccountId::as_str).into_iter().chain(named);
+        let other = owners.find(|a| !a.is_empty() && *a != own.as_str());
         let other = other.filter(|_| done).and_then(|account| AccountId::new(account).ok());
         let shared = other.is_some().then_some(pending.id ^ 2);
         let identity = self.user_identity(pending);
@@ -178,12 +167,7 @@ impl Call {
         }
         record.set("requestID", self.request_id.as_str());
         record.set("readOnly", pending.read_only);
-        let typed = typed_resources(resources);
-        let listed = typed.iter().take(RESOURCES_MAX).filter_map(|(kind, arn)| {
-            let account = arn.split(':').nth(4).filter(|account| !account.is_empty())?;
-            Some(Resource { account, kind, arn })
-        });
-        let listed: Vec<Resource<'_>> = listed.collect();
+        let listed = record_resources::list(resources, pending.owner.get());
         if !listed.is_empty() {
             record.set("resources", listed);
         }

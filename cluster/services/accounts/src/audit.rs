@@ -63,6 +63,7 @@ pub fn operator_call(platform: &Platform, account: &AccountId, operation: &'stat
         more: Default::default(),
         data: None,
         resources: vec![arn(&call, account)].into(),
+        owner: Default::default(),
         federated: Default::default(),
         written: Default::default(),
     };

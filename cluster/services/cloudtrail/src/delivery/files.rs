@@ -57,7 +57,11 @@ pub fn wants(trail: &Trail, category: Category, event: &Event) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let source = text(&record["eventSource"]);
     let is_global = GLOBAL_SOURCES.contains(&source.as_str());
-    let resources = audit::typed_resources(&event.resources);
+    let resources = if category == Category::Data {
+        audit::data_resources(&event.resources)
+    } else {
+        audit::typed_resources(&event.resources)
+    };
     let resources: Vec<(&str, &str)> = resources.iter().map(|(kind, arn)| (*kind, arn.as_str())).collect();
     let facts = Facts {
         data: category == Category::Data,

@@ -68,6 +68,7 @@ pub async fn require(run: &ActionRun<'_>, permission: Permission<'_>) -> Result<
         more: Default::default(),
         data: None,
         resources: [&[run.experiment.arn(run.scope)], run.arns].concat().into(),
+        owner: Default::default(),
         federated: Default::default(),
         written: Default::default(),
     };

@@ -89,6 +89,7 @@ fn event(call: &Call, service: &'static str, operation: &'static str, request: V
         more: Default::default(),
         data: None,
         resources: vec![super::arn(&call.principal.account)].into(),
+        owner: Default::default(),
         federated: Default::default(),
         written: Default::default(),
     };

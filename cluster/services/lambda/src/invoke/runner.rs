@@ -135,6 +135,7 @@ impl Runner {
             more: Default::default(),
             data: Some(members.to_string().into()),
             resources: vec![address.arn()].into(),
+            owner: Default::default(),
             federated: Default::default(),
             written: false.into(),
         }
