@@ -131,6 +131,34 @@ fn a_missing_or_cut_file_is_reported() {
 }
 
 #[test]
+fn a_used_segment_is_kept_when_its_header_and_the_previous_end_are_damaged() {
+    let dir = TempDir::new();
+    let disk = filled(0, &dir);
+    let mut segments = files(&disk);
+    segments.retain(|path| path.extension().is_some_and(|extension| extension == "seg"));
+    let [.., previous, newest] = &segments[..] else { panic!("too few segments: {segments:?}") };
+    let end = disk.read(previous).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    disk.flip(previous, end).unwrap();
+    disk.flip(newest, 0).unwrap();
+    assert!(open(&disk, &dir).is_err_and(|e| e.is_corrupt()));
+    assert!(files(&disk).contains(newest));
+}
+
+#[test]
+fn a_segment_whose_creation_was_interrupted_is_replaced() {
+    let dir = TempDir::new();
+    for length in [0, 100, 16 << 10] {
+        let disk = filled(0, &dir);
+        let count = files(&disk).iter().filter(|path| path.extension().is_some_and(|end| end == "seg")).count();
+        let file = disk.create(&Path::new(DIR).join(format!("log-{:08x}.seg", count + 1)), length).unwrap();
+        if length > 0 {
+            file.write_at(0, b"BWLOG").unwrap();
+        }
+        verify(&open(&disk, &dir).unwrap()).unwrap();
+    }
+}
+
+#[test]
 fn segments_can_not_be_exchanged() {
     let dir = TempDir::new();
     let (one, other) = (filled(0, &dir), filled(0, &dir));

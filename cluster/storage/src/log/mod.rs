@@ -14,7 +14,8 @@
 //!   a crash tore. After 50 ms of rest, and when it closes, the log writes a frame that says so; it isn't synced, so
 //!   for as long as the kernel keeps it in memory (some 30 s), damage to the very last synced frame *together with* a
 //!   loss of power isn't told from a torn write. Raft then finds the entry on the other replicas.
-//! - Not detected: the whole directory put back to an older state.
+//! - Not detected: the whole directory put back to an older state; the loss of the newest segment together with
+//!   damage to the last frame of the one before it.
 
 mod format;
 mod group;

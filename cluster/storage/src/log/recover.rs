@@ -120,10 +120,11 @@ fn replay(disk: &dyn Disk, dir: &Path, header: &StoreHeader) -> Result<(Segments
                 Some(previous) => !scan(&*open(previous)?, &mut |_, _, _| Ok(()))?.closed,
                 None => !header.initialized(),
             };
-            if !unused {
+            let path = dir.join(super::segment::file_name(newest));
+            // The end of the previous segment may be damaged too, so the file itself must be empty.
+            if !unused || has_data(disk, &path)? {
                 return Err(damage);
             }
-            let path = dir.join(super::segment::file_name(newest));
             tracing::warn!(path = %path.display(), "removing a log segment that was never used");
             disk.remove(&path).map_err(|e| StorageError::io(format!("removing {}", path.display()), e))?;
             return replay(disk, dir, header);
@@ -168,6 +169,12 @@ fn replay(disk: &dyn Disk, dir: &Path, header: &StoreHeader) -> Result<(Segments
     // What is read here may so far be in the kernel's memory only; from now on it counts as durable.
     last.file.sync_data().map_err(|e| StorageError::io(format!("syncing {}", last.path.display()), e))?;
     Ok((segments, Some(end), replay))
+}
+
+/// Whether anything was written after the header. A new segment is filled with zeros.
+fn has_data(disk: &dyn Disk, path: &Path) -> Result<bool, StorageError> {
+    let bytes = disk.read(path).map_err(|e| StorageError::io(format!("reading {}", path.display()), e))?;
+    Ok(bytes.iter().skip(SEGMENT_HEADER_BYTES).any(|byte| *byte != 0))
 }
 
 type OnRecord<'a> = &'a mut dyn FnMut(u64, RecordHeader, &[u8]) -> Result<(), StorageError>;
