@@ -12,6 +12,7 @@ use breakwater_sql_contract::DatabaseRecord;
 use breakwater_supervisor::owner;
 use breakwater_types::NodeName;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 pub struct Source {
     /// The replica's own database if it is a standby. For a source in another account or region, a record stands in
@@ -30,8 +31,7 @@ impl Database<Mysql> {
             return 0;
         }
         let lag = owner(&record.owner).and_then(|(account, name)| Lag::of_database(rehearsals, &account, name));
-        // Commit times are rounded down to seconds, which shortens a delay by up to one.
-        lag.map_or(0, |lag| lag.duration.as_secs() + 1)
+        lag.map_or(0, |lag| delay_setting_s(lag.duration))
     }
 
     /// None while there is no primary to follow.
@@ -82,5 +82,23 @@ impl Database<Mysql> {
         };
         let standby = source.group.standby.as_ref().filter(|_| !is_for_standby).and_then(upstream);
         Ok(upstream(&source.group.primary).map(|primary| Source { record: source.clone(), primary, standby }))
+    }
+}
+
+/// The smallest `MASTER_DELAY` under which no commit is applied before `lag` has passed. MariaDB rounds commit times down
+/// to seconds, which shortens a delay by up to one.
+fn delay_setting_s(lag: Duration) -> u64 {
+    lag.as_secs() + u64::from(lag.subsec_nanos() > 0) + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_that_is_shortened_by_a_second_still_covers_the_lag() {
+        for (lag_ms, setting_s) in [(100, 2), (1000, 2), (1001, 3), (2500, 4)] {
+            assert_eq!(delay_setting_s(Duration::from_millis(lag_ms)), setting_s);
+        }
     }
 }
