@@ -205,6 +205,11 @@ class Site:
             UserData=USER_DATA,
         )[0]
 
+    def wait_for_servers(self) -> None:
+        """A target that is registered earlier can fail one node's first check. It is then healthy before that node uses it."""
+        for instance in self.instances:
+            instance.sudo(f"until (: </dev/tcp/127.0.0.1/{TLS_PORT}) 2>/dev/null; do sleep 0.1; done")
+
     def delete_groups(self) -> None:
         for group in self.groups:
             self.elb.delete_target_group(TargetGroupArn=group)

@@ -147,6 +147,7 @@ def test_listeners_reach_the_instances_that_are_in_service(lab, session, account
     classic.call("create_load_balancer_policy", PolicyTypeName="ProxyProtocolPolicyType", **proxy)
     classic.call("set_load_balancer_policies_for_backend_server", InstancePort=ECHO_PORT, PolicyNames=["proxy"])
     ids = [instance.id for instance in site.instances]
+    site.wait_for_servers()
     classic.call("register_instances_with_load_balancer", Instances=[{"InstanceId": one} for one in ids])
     poll("both instances", lambda: classic.states() == dict.fromkeys(ids, "InService"))
     poll("all listeners", lambda: {greeter(classic.address, 7201) for _ in range(8)} == set(site.addresses))
