@@ -101,6 +101,7 @@ def test_a_machine_is_erased_and_replaced(region, workload, endpoints):
         for kind in "control", "kms", "compute":
             region.approve(kind, "machine-b")
         region.wait_settled(9, generation=1)
+    endpoints.reconnect()
     wait_for("a failed check", lambda: "impaired" in str(lost.ec2.describe_instance_status(InstanceIds=[lost.id])))
     assert describe_volume(lost.ec2, root_volume_id(lost))["State"] == "error"
     lost.terminate()

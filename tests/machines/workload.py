@@ -182,7 +182,12 @@ class Endpoints:
             cluster.mset_nonatomic({key: key for key in "abcdef"})
             assert b"".join(cluster.mget_nonatomic(list("abcdef"))) == b"abcdef"
 
+    def reconnect(self) -> None:
+        """EC2's client doesn't retry, and a dead machine's edge has not closed its connections."""
+        self.lab.ec2.close()
+
     def check(self) -> None:
+        self.reconnect()
         assert self.instance.wait_for_ssh().run("cat file") == "kept"
         assert eventually(self.function).endswith(self.function.name)
         for check in self.check_balancer, self.check_dax, self.check_cache:
