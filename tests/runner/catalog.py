@@ -77,8 +77,8 @@ CLIENT_GROUPS = {
 
 # They take over four minutes.
 SLOW_JOBS = ("histories", "console", "units", "manual", "clients: replicas", "clients: iam", "clients: region", "clients: caches",
-    "clients: monitoring", "clients: functions", "clients: recovery", "terraform", "rehearsed: terraform",
-    "postgresql-versions")
+    "clients: monitoring", "clients: functions", "clients: recovery", "clients: permissions", "clients: s3",
+    "clients: rehearsal", "databases", "released", "terraform", "rehearsed: terraform", "postgresql-versions")
 
 # Files of client tests that take a minute or more each. A default run has one share of them and of the manual's pages, so
 # none of them may be the only test of a capability.
