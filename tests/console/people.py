@@ -74,7 +74,9 @@ class Browser:
 
     def sign_in(self, account, user, password=PASSWORD, page="sign-in"):
         self.open(page)
-        self.fill(Account_ID=account, User_name=user, Password=password)
+        # Typing takes the browser seconds on a busy machine, and nearly every test signs in.
+        fields = [[self.field("Account ID"), account], [self.field("User name"), user], [self.field("Password"), password]]
+        self.driver.execute_script("for (const [field, value] of arguments[0]) field.value = value", fields)
         self.press("Sign in")
 
     def sign_out(self):

@@ -3,6 +3,7 @@
 import contextlib
 import http.server
 import json
+import re
 import stat
 import threading
 import urllib.request
@@ -15,6 +16,7 @@ from conftest import ONCE
 from identities import totp
 from people import ADMINISTRATOR, PASSWORD, Browser, name, step
 from own_region import FRONT, OwnRegion
+from root_users import ConsoleSession
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
@@ -331,19 +333,19 @@ def test_a_password_that_has_to_be_changed_is_changed_first(at, iam, person, acc
     assert "horse" not in changed
 
 
-def test_guessing_is_limited_and_tells_nothing(at, iam, person, account, told):
-    nobody = name("nobody")
-    answers = {}
-    # The person comes last: the lock ends after 30 seconds.
-    for user in (nobody, person):
-        answers[user] = []
-        for _ in range(6):
-            at.sign_in(account, user, "Wrong-horse-1")
-            answers[user].append(at.notice.split(".")[0])
+def test_guessing_is_limited_and_tells_nothing(endpoint, iam, person, account, told):
+    """Without a browser: on a busy machine, two of its sign-ins can take longer than the lock's 30 seconds."""
+    nobody, console = name("nobody"), ConsoleSession(endpoint)
+    console.open("sign-in")
+
+    def refusal(user, password):
+        assert console.post("sign-in", account=account, user=user, password=password) == "sign-in"
+        return re.search(r'class="notice[^>]*>(?:<[^>]*>)*([^<.]+)', console.html)[1]
+
+    answers = {user: [refusal(user, "Wrong-horse-1") for _ in range(6)] for user in (nobody, person)}
     assert answers[person] == answers[nobody]
     assert answers[person] == ["Your authentication information is incorrect"] * 5 + ["There were too many attempts"]
-    at.sign_in(account, person)
-    assert "too many attempts" in at.notice, "not even with the right one, for now"
+    assert "too many attempts" in refusal(person, PASSWORD), "not even with the right one, for now"
     failed = until(lambda: told(person, "ConsoleLogin"), lambda all: len(all) >= 5)
     assert [r["responseElements"]["ConsoleLogin"] for r in failed] == ["Failure"] * 5
     hidden = until(lambda: told("HIDDEN_DUE_TO_SECURITY_REASONS", "ConsoleLogin"), lambda all: len(all) >= 5)
