@@ -333,24 +333,24 @@ def test_a_password_that_has_to_be_changed_is_changed_first(at, iam, person, acc
     assert "horse" not in changed
 
 
-def test_guessing_is_limited_and_tells_nothing(endpoint, iam, person, account, told):
-    """Without a browser: on a busy machine, two of its sign-ins can take longer than the lock's 30 seconds."""
-    nobody, console = name("nobody"), ConsoleSession(endpoint)
+def test_password_guesses_are_limited_alike_for_existing_and_unknown_users(endpoint, iam, person, account, told):
+    """It uses no browser, because on a busy machine two sign-ins in one can outlast the 30-second lockout."""
+    unknown_user, console = name("unknown"), ConsoleSession(endpoint)
     console.open("sign-in")
 
-    def refusal(user, password):
+    def sign_in_error(user, password):
         assert console.post("sign-in", account=account, user=user, password=password) == "sign-in"
-        return re.search(r'class="notice[^>]*>(?:<[^>]*>)*([^<.]+)', console.html)[1]
+        return re.search(r'role="alert">([^<.]+)', console.html)[1]
 
-    answers = {user: [refusal(user, "Wrong-horse-1") for _ in range(6)] for user in (nobody, person)}
-    assert answers[person] == answers[nobody]
-    assert answers[person] == ["Your authentication information is incorrect"] * 5 + ["There were too many attempts"]
-    assert "too many attempts" in refusal(person, PASSWORD), "not even with the right one, for now"
+    errors = {user: [sign_in_error(user, "Wrong-horse-1") for _ in range(6)] for user in (unknown_user, person)}
+    assert errors[person] == errors[unknown_user]
+    assert errors[person] == ["Your authentication information is incorrect"] * 5 + ["There were too many attempts"]
+    assert "too many attempts" in sign_in_error(person, PASSWORD), "the lockout also rejects the correct password"
     failed = until(lambda: told(person, "ConsoleLogin"), lambda all: len(all) >= 5)
     assert [r["responseElements"]["ConsoleLogin"] for r in failed] == ["Failure"] * 5
     hidden = until(lambda: told("HIDDEN_DUE_TO_SECURITY_REASONS", "ConsoleLogin"), lambda all: len(all) >= 5)
     assert all(r["errorMessage"] == "No username found in supplied account" for r in hidden)
-    assert nobody not in json.dumps(hidden)
+    assert unknown_user not in json.dumps(hidden)
 
 
 def test_the_audit_trail_is_looked_up_and_paged(at, iam, person, account):
