@@ -11,7 +11,7 @@ from ec2_lab import poll
 from identities import name
 from own_region import BREAKWATER
 
-# The range of user ids is known only in this mount namespace.
+# Only in this mount namespace, the user has a range of ids, and the devices that udev opens to everybody where it runs.
 AS_NOBODY = """
 echo $$ >"$1/cgroup.procs"
 cd "$2"
@@ -19,6 +19,14 @@ shift 2
 echo nobody:2000000000:65536 >ids
 mount --bind ids /etc/subuid
 mount --bind ids /etc/subgid
+mkdir -p devices
+mount -t tmpfs tmpfs devices
+for device in /dev/fuse /dev/net/tun; do
+  copy=devices/${device##*/}
+  cp -a "$device" "$copy"
+  chmod 666 "$copy"
+  mount --bind "$copy" "$device"
+done
 exec setpriv --reuid=nobody --regid=nogroup --clear-groups "$@"
 """
 
