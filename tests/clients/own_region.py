@@ -127,7 +127,8 @@ class OwnRegion:
         return self.session().client(
             service,
             endpoint_url=endpoint or f"http://127.0.0.1:{FRONT + self.offset}",
-            config=Config(retries={"total_max_attempts": 1}, read_timeout=20),
+            # boto3's own read timeout, 60 s, outlasts the 50 s that a request may take after a node has measured delays.
+            config=Config(retries={"total_max_attempts": 1}),
         )
 
     def front_of(self, host):
