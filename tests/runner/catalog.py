@@ -30,6 +30,8 @@ OVERLOADING_FILES = (
     "tests/clients/test_rds_utilization.py",
     "tests/terraform/test_terraform_overload.py",
 )
+# Their long commands must sustain a load, for an alarm on CPU use or for a split.
+OVERLOADING_PAGES = ("docs/services/cloudwatch/README.md", "docs/services/dynamodb/scaling.md")
 # The sources of the parts that aren't in tests/PART.
 PART_FOLDERS = {
     "javascript": "tests/clients/javascript",

@@ -10,6 +10,8 @@ import changes
 
 # CI has 90 minutes. On a slow machine, a job of a share takes up to 15, and the containers take 9 after it.
 SHARE_START_S_MAX = 60 * 60
+# A page takes about a minute, and a job runs its pages one after another.
+PAGES_PER_JOB = 20
 
 
 @dataclass(frozen=True)
@@ -39,12 +41,12 @@ class UnknownPart(Exception):
 
 def start_order(job: Job) -> tuple[bool, bool]:
     """The longest jobs start first, so that no lane is busy long after the others. Those that may be left out come last."""
-    return job.start_s_max < math.inf, job.name not in catalog.SLOW_JOBS and not job.name.startswith("long: ")
+    return job.start_s_max < math.inf, job.name not in catalog.SLOW_JOBS and not job.name.startswith(("long: ", "manual: "))
 
 
 def runs_alone(job: Job, is_long: bool) -> bool:
     overloads = (is_long or job.step == "terraform") and any(file in catalog.OVERLOADING_FILES for file in job.arguments)
-    return overloads or job.step in catalog.EXCLUSIVE_PARTS
+    return overloads or (is_long and job.name == "manual: overload") or job.step in catalog.EXCLUSIVE_PARTS
 
 
 def short_name(test: str) -> str:
@@ -65,6 +67,18 @@ def rehearsed_jobs() -> list[Job]:
     return [*jobs, Job("rehearsed", "rehearsed")]
 
 
+def manual_jobs(tests: list[str]) -> list[Job]:
+    """The first job also checks the manual's structure."""
+    pages = [page for page in tests if catalog.is_runnable(page)]
+    overloading = [f"[{page}]" for page in pages if page in catalog.OVERLOADING_PAGES]
+    others = [f"[{page}]" for page in pages if page not in catalog.OVERLOADING_PAGES]
+    selections = {"manual": ["not work_as_written", *others[:PAGES_PER_JOB]]}
+    for number, start in enumerate(range(PAGES_PER_JOB, len(others), PAGES_PER_JOB), 2):
+        selections[f"manual: {number}"] = others[start:start + PAGES_PER_JOB]
+    selections["manual: overload"] = overloading
+    return [Job(name, "manual", ("-k", " or ".join(selected))) for name, selected in selections.items() if selected]
+
+
 def jobs_of(part: str, tests: list[str]) -> list[Job]:
     if not tests:
         return []
@@ -76,8 +90,7 @@ def jobs_of(part: str, tests: list[str]) -> list[Job]:
         grouped = [Job(f"clients: {group}", part, tuple(files)) for group, files in groups.items() if files]
         return [*map(long_file_job, sorted(long_files)), *grouped]
     if part == "manual":
-        pages = [f"[{page}]" for page in tests if catalog.is_runnable(page)]
-        return [Job(part, part, ("-k", " or ".join(["not work_as_written", *pages])))]
+        return manual_jobs(tests)
     if part == "terraform":
         return [Job(short_name(file), part, (file,)) for file in tests]
     if part == "rehearsed":

@@ -137,6 +137,17 @@ def test_a_pattern_and_its_opposite_divide_a_long_run():
 
 
 def test_jobs_that_overload_the_machine_run_alone():
-    jobs = plan.everything(["clients", "terraform"], True, None, []).jobs
-    assert [job.name for job in jobs if plan.runs_alone(job, is_long=True)] == ["clients: overload", "terraform_overload"]
+    jobs = plan.everything(["clients", "terraform", "manual"], True, None, []).jobs
+    alone = [job.name for job in jobs if plan.runs_alone(job, is_long=True)]
+    assert alone == ["clients: overload", "terraform_overload", "manual: overload"]
     assert [job.name for job in jobs if plan.runs_alone(job, is_long=False)] == ["terraform_overload"]
+
+
+def test_the_jobs_of_the_long_manual_run_each_page_once():
+    jobs = plan.named(["manual"], True, 1).jobs
+    pages = {job.name: re.findall(r"\[(.+?)\]", job.arguments[1]) for job in jobs}
+    assert sorted(page for some in pages.values() for page in some) == sorted(filter(catalog.is_runnable, catalog.pages()))
+    assert max(map(len, pages.values())) == plan.PAGES_PER_JOB
+    assert pages["manual: overload"] == list(catalog.OVERLOADING_PAGES)
+    assert [job.name for job in jobs if "not work_as_written" in job.arguments[1]] == ["manual"]
+    assert [job.name for job in plan.named(["manual"], False, 1).jobs] == ["manual"]
