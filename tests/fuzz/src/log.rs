@@ -10,6 +10,9 @@ use std::sync::{Arc, OnceLock, mpsc};
 const DIR: &str = "/log";
 const GROUP: GroupId = GroupId(1);
 const ENTRIES: u64 = 30;
+/// The size of the frame that ends a segment, and says that another follows.
+const END_FRAME_BYTES: usize = 88;
+const SEGMENT_HEADER_BYTES: usize = 4_096;
 const WAIT: std::time::Duration = std::time::Duration::from_secs(20);
 
 fn provider() -> Arc<dyn KeyProvider> {
@@ -48,6 +51,26 @@ fn filled() -> FaultDisk {
     disk
 }
 
+/// Whether the newest segment is gone or empty, and the only frame that names it is damaged. The log documents that it
+/// can't tell this from a torn write. `originals` has the contents of `files` before the damage.
+fn lost_segment_without_trace(disk: &FaultDisk, files: &[PathBuf], originals: &[Vec<u8>]) -> bool {
+    let with_frames = |path| disk.read(path).ok().filter(|bytes| bytes.len() > SEGMENT_HEADER_BYTES);
+    let Some((position, damaged)) =
+        files.iter().enumerate().rev().find_map(|(position, path)| Some((position, with_frames(path)?)))
+    else {
+        return false;
+    };
+    // The store's header is the first file, and the segments follow in order.
+    if position == 0 || position + 1 == files.len() {
+        return false;
+    }
+    let original = &originals[position];
+    // Only zeros follow the frame, whose own last bytes may be zeros too.
+    let end = original.iter().rposition(|byte| *byte != 0).expect("a segment has frames") + 1;
+    let start = end - END_FRAME_BYTES;
+    damaged.len() == original.len() && damaged[start..] != original[start..]
+}
+
 /// Each four bytes are one change: which file, where in it (two bytes), and what: a bit to flip, or the file's end.
 pub(crate) fn run(data: &[u8]) {
     let disk = filled();
@@ -55,6 +78,7 @@ pub(crate) fn run(data: &[u8]) {
         disk.list(Path::new(DIR)).expect("a list").into_iter().map(|name| Path::new(DIR).join(name)).collect();
     files.retain(|path| path.file_name().is_some_and(|name| name != "LOCK"));
     files.sort();
+    let originals: Vec<Vec<u8>> = files.iter().map(|path| disk.read(path).expect("the file is readable")).collect();
     let mut changed = false;
     for change in data.chunks_exact(4).take(16) {
         let path = &files[usize::from(change[0]) % files.len()];
@@ -74,11 +98,13 @@ pub(crate) fn run(data: &[u8]) {
     if files.iter().all(|path| disk.read(path).is_err()) {
         return;
     }
+    let may_end_early = lost_segment_without_trace(&disk, &files, &originals);
     match open(&disk) {
         Ok(log) => {
             let bounds = log.bounds(GROUP);
             for index in 1..=ENTRIES {
                 match log.read(GROUP, index..index + 1, usize::MAX) {
+                    Ok(read) if may_end_early && bounds.last < Some(index) => assert_eq!(read, vec![]),
                     Ok(read) => assert_eq!(read, vec![entry(index)], "of {bounds:?}"),
                     Err(e) => assert!(e.is_corrupt() && changed, "{e}"),
                 }
