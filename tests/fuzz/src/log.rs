@@ -40,44 +40,70 @@ fn entry(index: u64) -> LogEntry {
     LogEntry { index, term: 1, payload: Bytes::from(format!("payload {index} ").repeat(50)) }
 }
 
-fn filled() -> FaultDisk {
+/// The store's header, and then the segments in order.
+fn files_of(disk: &FaultDisk) -> Vec<PathBuf> {
+    let names = disk.list(Path::new(DIR)).expect("a list");
+    let mut files: Vec<PathBuf> = names.into_iter().map(|name| Path::new(DIR).join(name)).collect();
+    files.retain(|path| path.file_name().is_some_and(|name| name != "LOCK"));
+    files.sort();
+    files
+}
+
+/// Only zeros follow the last frame, whose own last bytes may be zeros too.
+fn written_bytes(segment: &[u8]) -> usize {
+    segment.iter().rposition(|byte| *byte != 0).expect("a segment has a header") + 1
+}
+
+/// How far the log was written when an entry was acknowledged.
+struct Written {
+    file: usize,
+    bytes: usize,
+}
+
+fn filled() -> (FaultDisk, Vec<Written>) {
     let disk = FaultDisk::new(1);
     let log = open(&disk).expect("a new log opens");
+    let mut written = Vec::new();
     for index in 1..=ENTRIES {
         let (done, told) = mpsc::channel();
         log.append(GROUP, vec![entry(index)], Box::new(move |result| drop(done.send(result))));
         told.recv_timeout(WAIT).expect("an answer").expect("the entry is appended");
+        let files = files_of(&disk);
+        let file = files.len() - 1;
+        written.push(Written { file, bytes: written_bytes(&disk.read(&files[file]).expect("the file is readable")) });
     }
-    disk
+    (disk, written)
 }
 
-/// Whether the newest segment is gone or empty, and the only frame that names it is damaged. The log documents that it
-/// can't tell this from a torn write. `originals` has the contents of `files` before the damage.
-fn lost_segment_without_trace(disk: &FaultDisk, files: &[PathBuf], originals: &[Vec<u8>]) -> bool {
+/// The number of entries in front of the damage, if the newest segment is gone or empty and the only frame that names it
+/// is damaged. The log documents that it can't tell this from a torn write. `originals` has the contents of `files`
+/// before the damage.
+fn entries_before_lost_segment(
+    disk: &FaultDisk,
+    files: &[PathBuf],
+    originals: &[Vec<u8>],
+    written: &[Written],
+) -> Option<u64> {
     let with_frames = |path| disk.read(path).ok().filter(|bytes| bytes.len() > SEGMENT_HEADER_BYTES);
-    let Some((position, damaged)) =
-        files.iter().enumerate().rev().find_map(|(position, path)| Some((position, with_frames(path)?)))
-    else {
-        return false;
-    };
-    // The store's header is the first file, and the segments follow in order.
-    if position == 0 || position + 1 == files.len() {
-        return false;
+    let (file, damaged) = files.iter().enumerate().rev().find_map(|(file, path)| Some((file, with_frames(path)?)))?;
+    if file == 0 || file + 1 == files.len() {
+        return None;
     }
-    let original = &originals[position];
-    // Only zeros follow the frame, whose own last bytes may be zeros too.
-    let end = original.iter().rposition(|byte| *byte != 0).expect("a segment has frames") + 1;
-    let start = end - END_FRAME_BYTES;
-    damaged.len() == original.len() && damaged[start..] != original[start..]
+    let original = &originals[file];
+    let end_frame = written_bytes(original) - END_FRAME_BYTES;
+    if damaged.len() != original.len() || damaged[end_frame..] == original[end_frame..] {
+        return None;
+    }
+    let first_damage = damaged.iter().zip(original).position(|(now, before)| now != before)?;
+    // An entry is intact if the next frame starts at the damage or in front of it.
+    let started = written_bytes(&original[..=first_damage]);
+    Some(written.iter().take_while(|entry| (entry.file, entry.bytes) < (file, started)).count() as u64)
 }
 
 /// Each four bytes are one change: which file, where in it (two bytes), and what: a bit to flip, or the file's end.
 pub(crate) fn run(data: &[u8]) {
-    let disk = filled();
-    let mut files: Vec<PathBuf> =
-        disk.list(Path::new(DIR)).expect("a list").into_iter().map(|name| Path::new(DIR).join(name)).collect();
-    files.retain(|path| path.file_name().is_some_and(|name| name != "LOCK"));
-    files.sort();
+    let (disk, written) = filled();
+    let files = files_of(&disk);
     let originals: Vec<Vec<u8>> = files.iter().map(|path| disk.read(path).expect("the file is readable")).collect();
     let mut changed = false;
     for change in data.chunks_exact(4).take(16) {
@@ -98,13 +124,13 @@ pub(crate) fn run(data: &[u8]) {
     if files.iter().all(|path| disk.read(path).is_err()) {
         return;
     }
-    let may_end_early = lost_segment_without_trace(&disk, &files, &originals);
+    let required = entries_before_lost_segment(&disk, &files, &originals, &written).unwrap_or(ENTRIES);
     match open(&disk) {
         Ok(log) => {
             let bounds = log.bounds(GROUP);
             for index in 1..=ENTRIES {
                 match log.read(GROUP, index..index + 1, usize::MAX) {
-                    Ok(read) if may_end_early && bounds.last < Some(index) => assert_eq!(read, vec![]),
+                    Ok(read) if index > required && bounds.last < Some(index) => assert_eq!(read, vec![]),
                     Ok(read) => assert_eq!(read, vec![entry(index)], "of {bounds:?}"),
                     Err(e) => assert!(e.is_corrupt() && changed, "{e}"),
                 }
