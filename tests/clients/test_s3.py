@@ -299,6 +299,9 @@ def test_the_cli_copies_and_synchronises(bucket, tmp_path):
     (folder / "sub").mkdir(parents=True)
     (folder / "one.txt").write_text("1")
     (folder / "sub" / "large").write_bytes(os.urandom(17 * MIB))
+    # LastModified has whole seconds, so a file that is uploaded in the second of its last change would seem newer.
+    for file in folder.rglob("*"):
+        os.utime(file, (file.stat().st_atime, file.stat().st_mtime - 60))
     s3("sync", folder, f"s3://{bucket}/here")
     assert s3("sync", folder, f"s3://{bucket}/here") == "", "nothing has changed"
     s3("cp", "--recursive", f"s3://{bucket}/here", back)
