@@ -271,6 +271,35 @@ def test_shards_come_and_go_with_their_keys(elasticache):
         elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
+def test_servers_send_clients_only_to_published_endpoints_while_a_shard_is_added(elasticache):
+    group = make(elasticache, NumNodeGroups=3, ReplicasPerNodeGroup=1)
+
+    def endpoints():
+        shown = elasticache.describe_cache_clusters(ShowCacheNodeInfo=True)["CacheClusters"]
+        members = [one["CacheNodes"][0]["Endpoint"] for one in shown if one.get("ReplicationGroupId") == group]
+        return {(at["Address"], at["Port"]) for at in members}
+
+    def primaries(server):
+        return {(primary[0].decode(), primary[1]) for _, _, primary, *_ in server.execute_command("CLUSTER", "SLOTS")}
+
+    try:
+        servers = [redis.Redis(*at) for at in endpoints()]
+        wait_for("all servers know each other", lambda: all(len(primaries(one) & endpoints()) == 3 for one in servers))
+        elasticache.modify_replication_group_shard_configuration(
+            ReplicationGroupId=group, NodeGroupCount=4, ApplyImmediately=True)
+        announced = set()
+
+        def is_known_everywhere():
+            views = [primaries(server) for server in servers]
+            announced.update(*views)
+            return all(len(view) == 4 for view in views)
+        wait_for("the new shard has slots", is_known_everywhere)
+        available(elasticache, group)
+        assert announced <= endpoints()
+    finally:
+        elasticache.delete_replication_group(ReplicationGroupId=group)
+
+
 def test_moved_keys_stay_visible_when_their_former_shard_fails_over(elasticache):
     group = make(elasticache, NumNodeGroups=1, ReplicasPerNodeGroup=1, ClusterMode="enabled")
     try:

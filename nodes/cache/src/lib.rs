@@ -13,6 +13,7 @@ mod copies;
 mod error;
 mod handler;
 mod installed;
+mod introductions;
 mod lease;
 mod limits;
 mod logs;

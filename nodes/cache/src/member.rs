@@ -18,6 +18,7 @@ mod sharding;
 pub use rehearsal::step_down;
 
 use crate::error::CacheError;
+use crate::introductions::Introductions;
 use crate::lease::PrimaryLease;
 use crate::memcached;
 use crate::node::Host;
@@ -91,6 +92,7 @@ struct Member {
     needs_refresh: bool,
     /// In cluster mode, when the server's list of nodes was last checked.
     last_cluster_check: Option<Instant>,
+    introductions: Introductions,
     /// The cache's data key. It is fetched before the server starts, because KMS may be gone when the region stops.
     cipher: Option<DumpCipher>,
     /// With encryption at rest, the file in memory that is the server's standard input.
@@ -128,6 +130,7 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         // The mirror may be stale at first.
         needs_refresh: true,
         last_cluster_check: None,
+        introductions: Introductions::default(),
         cipher: None,
         memory_dump: None,
         lagging: Lagging::default(),

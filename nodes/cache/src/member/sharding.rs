@@ -117,7 +117,7 @@ impl Member {
         }
     }
 
-    /// Introduces missing peers to the server, removes deleted ones, and has a primary claim its slots.
+    /// Introduces the server to its peers, removes deleted ones, and has a primary claim its slots.
     pub(super) async fn reconcile_cluster(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let Some(shard) = &record.shard else { return Ok(()) };
         if self.last_cluster_check.is_some_and(|at| at.elapsed() < CLUSTER_CHECK_INTERVAL) {
@@ -131,10 +131,12 @@ impl Member {
             self.kill().await;
             return Err(CacheError::NotReady("restarting a previous primary that has an unfinished slot migration"));
         }
-        for (peer, _) in self.peers(&shards) {
-            if !nodes.iter().any(|node| node.id == peer.id) {
-                session.meet(&peer).await?;
-            }
+        let (peers, inbound) = (self.peers(&shards), session.inbound_links().await?);
+        let peer_ids: Vec<&str> = peers.iter().map(|(peer, _)| peer.id.as_str()).collect();
+        let due = self.introductions.due(&peer_ids, &nodes, &inbound, Instant::now());
+        let session = self.session()?;
+        for (peer, _) in peers.iter().filter(|(peer, _)| due.contains(&peer.id.as_str())) {
+            session.meet(peer).await?;
         }
         let ids = |(record, shard): &(CacheRecord, Shard)| {
             record.members.iter().map(|member| server_id(shard, member.n)).collect::<Vec<_>>()
