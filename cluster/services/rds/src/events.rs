@@ -6,6 +6,7 @@ use crate::health;
 use crate::instances::{external_replica, owner_of};
 use crate::prelude::*;
 use crate::subscriptions::{INSTANCES, notification_ops};
+use breakwater_failover::Group;
 use breakwater_resources::{EventRecord, Period, TaskError, event};
 use breakwater_sql_contract::KeyState;
 
@@ -45,6 +46,12 @@ fn key_event(before: KeyState, now: &DatabaseRecord) -> Option<Event> {
         KeyState::Accessible | KeyState::Recovered if before.is_accessible() => return None,
         KeyState::Accessible | KeyState::Recovered => ("recovery", format!("The KMS key {key} is accessible again.")),
     })
+}
+
+/// Returns the state in which a new database began. Its creation may have finished or failed before the first poll.
+pub fn initial_state(new: &DatabaseRecord) -> DatabaseRecord {
+    let group = if new.group.generation == 1 { Group::new(new.group.primary.clone()) } else { new.group.clone() };
+    DatabaseRecord { group, restore_failed: false, ..new.clone() }
 }
 
 /// Returns the events between two polls of a database. `promoting_ms` is the time since its promotion began.
@@ -192,6 +199,17 @@ impl ResourceOperation for DescribeEvents {
 mod tests {
     use super::*;
     use crate::instances::test_database;
+
+    #[test]
+    fn a_creation_that_ends_before_the_first_poll_has_its_event() {
+        let new = test_database();
+        let categories = |first_seen: &DatabaseRecord| -> Vec<&str> {
+            between(&initial_state(first_seen), first_seen, None).iter().map(|event| event.0).collect()
+        };
+        assert!(categories(&new).is_empty());
+        assert_eq!(categories(&DatabaseRecord { group: new.group.finish_promotion(), ..new.clone() }), ["creation"]);
+        assert_eq!(categories(&DatabaseRecord { restore_failed: true, ..new.clone() }), ["failure"]);
+    }
 
     #[test]
     fn a_failover_has_events_for_its_start_and_its_completion() {

@@ -29,6 +29,8 @@ pub struct Observations {
     reports: Reports,
     /// By the key of the database's record.
     databases: BTreeMap<Vec<u8>, History>,
+    /// An earlier pass has listed all databases, so one without a history was created since.
+    has_listed: bool,
 }
 
 #[derive(Default)]
@@ -89,6 +91,8 @@ impl Task for Failover {
 
     async fn run_once(&self, pass: &Pass, state: &mut Observations) -> Result<(), TaskError> {
         let ctx = &*self.0;
+        // The mirror is empty until it is loaded.
+        let is_loaded = ctx.hosts.databases.revision() > 0;
         // The records are read before the poll, so that no report is older than the record that it is compared with.
         let entries = ctx.hosts.databases.scan_prefix(PREFIX);
         let should_run = |id: &str| {
@@ -97,20 +101,24 @@ impl Task for Failover {
         };
         ctx.hosts.endpoints.collect_garbage(&should_run).await?;
         if entries.is_empty() {
-            *state = Observations::default();
+            *state = Observations { has_listed: is_loaded, ..Observations::default() };
             pass.run_again_in(IDLE_INTERVAL);
             return Ok(());
         }
-        let Observations { reports, databases } = state;
+        let Observations { reports, databases, has_listed } = state;
         let responses = ctx.hosts.reachable().await.into_iter().map(|host| (host.node.clone(), host));
         reports.hosts.record(*reports.last_poll.insert(std::time::Instant::now()), responses);
         let mut previous = std::mem::take(databases);
         for database in pass.decode_all::<DatabaseRecord>(&entries) {
             let (key, revision) = (database.key.clone(), database.revision);
-            let mut history = previous.remove(&key).unwrap_or_default();
+            let mut history = previous.remove(&key).unwrap_or_else(|| History {
+                previous: has_listed.then(|| events::initial_state(&database.record)),
+                ..History::default()
+            });
             pass.process(DATABASE_POINT, (&key, revision), reconcile(ctx, reports, &mut history, database)).await;
             databases.insert(key, history);
         }
+        *has_listed = is_loaded;
         Ok(())
     }
 }
