@@ -216,9 +216,10 @@ def test_apache_replaces_nginx_and_back(lab, environment, instance):
     options = {PROXY: {"ProxyServer": "apache"}, STATIC_FILES: {"/static": "public"}, LOGS: {"StreamLogs": "true"}}
     server = "curl -sI localhost/static/site.css | grep -i ^server:"
     assert deploy(environment, python_files("apache") | files, options) == ""
+    # The request that waits comes first: the public port opens again shortly after Apache takes over from nginx.
+    assert environment.response("/static-old")["version"] == "apache"
     assert instance.run(server) == "Server: Apache" and get(environment.address, "/tea")[0] == 410
     assert get(environment.address, "/static/site.css") == (200, b"body {}")
-    assert environment.response("/static-old")["version"] == "apache"
     group = f"/aws/elasticbeanstalk/{environment.name}/var/log/httpd/access_log"
     poll("the log", lambda: lab.client_of("logs").filter_log_events(logGroupName=group, filterPattern="tea")["events"])
     poll("the statistics", lambda: environment.response() and environment.health()["ApplicationMetrics"]["RequestCount"])
