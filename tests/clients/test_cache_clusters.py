@@ -1,5 +1,6 @@
 """ElastiCache in cluster mode: shards with keys of their own, which unmodified clients find and follow."""
 
+import contextlib
 import os
 import threading
 import time
@@ -122,6 +123,25 @@ def test_a_replica_takes_over_from_a_host_that_dies_or_hangs(elasticache, group)
             assert all(cache.get(f"{fault}-{n}") for n in range(100))
         finally:
             chaos(undo, host)
+
+
+def test_servers_begin_no_handshake_with_peers_that_have_died(elasticache, group):
+    available(elasticache, group)
+    standbys(group)
+    servers = [node.redis_connection for node in connect(elasticache, group, retry=None).get_nodes()]
+    killed = chaos("kill", f"cache-primary:{group}-0001")
+    host = next(word for word in killed.replace(",", " ").split() if word.startswith("cache-node-"))
+    flags = []
+    try:
+        # Each host checks its servers' peers once a second.
+        for _ in range(3):
+            time.sleep(1)
+            for server in servers:
+                with contextlib.suppress(redis.ConnectionError, redis.TimeoutError):
+                    flags += [node["flags"] for node in server.execute_command("CLUSTER NODES").values()]
+    finally:
+        chaos("start", host)
+    assert flags and not any("handshake" in one for one in flags)
 
 
 def test_a_paused_primary_acknowledges_nothing_once_another_one_leads(elasticache, group):

@@ -94,8 +94,8 @@ pub struct ClusterNode {
     pub is_me: bool,
     /// The node's real id isn't known until the handshake completes.
     pub is_handshaking: bool,
-    /// The node hasn't answered the last ping yet, or can't be reached.
-    pub has_pending_ping: bool,
+    /// The node has responded to the last ping. One that has died since can still count, until the next ping.
+    pub is_responding: bool,
     /// None for a primary.
     pub replica_of: Option<String>,
     pub slots: Vec<Range>,
@@ -106,7 +106,7 @@ pub struct ClusterNode {
 /// Parses a line such as `ID IP:PORT@BUS,HOST myself,master - 0 0 7 connected 0-5460 [93->-ID]`.
 pub fn parse_node(line: &str) -> Option<ClusterNode> {
     let words: Vec<&str> = line.split(' ').collect();
-    let [id, _, flags, primary, ping_sent, _, _, _, slots @ ..] = &words[..] else { return None };
+    let [id, _, flags, primary, ping_sent, pong_received, _, link, slots @ ..] = &words[..] else { return None };
     let has = |flag: &str| flags.split(',').any(|other| other == flag);
     let (open, slots): (Vec<&str>, Vec<&str>) =
         slots.iter().filter(|slot| !slot.is_empty()).partition(|slot| slot.starts_with('['));
@@ -114,7 +114,7 @@ pub fn parse_node(line: &str) -> Option<ClusterNode> {
         id: (*id).to_owned(),
         is_me: has("myself"),
         is_handshaking: has("handshake"),
-        has_pending_ping: *ping_sent != "0",
+        is_responding: *ping_sent == "0" && *pong_received != "0" && *link == "connected",
         replica_of: has("slave").then(|| (*primary).to_owned()),
         slots: slots.iter().filter_map(|slot| parse(slot)).flatten().collect(),
         has_open_slots: !open.is_empty(),
@@ -127,16 +127,19 @@ pub fn missing(slots: &[Range], view: &[ClusterNode]) -> Vec<u16> {
     expand(slots).filter(|slot| !mine.contains(slot)).collect()
 }
 
-/// Returns the ids of the nodes with an inbound link, from the strings of `CLUSTER LINKS`.
-fn parse_inbound_links(reply: &[String]) -> BTreeSet<String> {
-    let inbound = reply.windows(4).filter(|fields| fields[..3] == ["direction", "from", "node"]);
-    inbound.map(|fields| fields[3].clone()).collect()
+/// Returns the ids of the nodes with an outbound link and no inbound one, from the strings of `CLUSTER LINKS`.
+fn parse_one_way_links(reply: &[String]) -> BTreeSet<String> {
+    let ids = |direction| -> BTreeSet<String> {
+        let links = reply.windows(4).filter(|fields| fields[..3] == ["direction", direction, "node"]);
+        links.map(|fields| fields[3].clone()).collect()
+    };
+    &ids("to") - &ids("from")
 }
 
 impl Session {
-    /// The ids of the nodes that have connected to this server, and therefore know it.
-    pub async fn inbound_links(&self) -> Result<BTreeSet<String>, CacheError> {
-        Ok(parse_inbound_links(&self.command(&["CLUSTER", "LINKS"]).await?))
+    /// The ids of the nodes that this server is connected to, and that haven't connected back because they don't know it.
+    pub async fn one_way_links(&self) -> Result<BTreeSet<String>, CacheError> {
+        Ok(parse_one_way_links(&self.command(&["CLUSTER", "LINKS"]).await?))
     }
 
     pub async fn cluster(&self) -> Result<Vec<ClusterNode>, CacheError> {
@@ -280,7 +283,7 @@ mod tests {
             id: id.to_owned(),
             is_me: id == "me",
             is_handshaking: false,
-            has_pending_ping: false,
+            is_responding: true,
             replica_of: None,
             slots: slots.to_vec(),
             has_open_slots: false,
@@ -290,10 +293,10 @@ mod tests {
     }
 
     #[test]
-    fn only_inbound_links_count() {
+    fn a_link_is_one_way_without_an_inbound_one() {
         let reply = "direction to node a1 create-time 1 direction from node b2 create-time 2 direction to node b2";
         let reply: Vec<String> = reply.split(' ').map(str::to_owned).collect();
-        assert_eq!(parse_inbound_links(&reply), BTreeSet::from(["b2".to_owned()]));
+        assert_eq!(parse_one_way_links(&reply), BTreeSet::from(["a1".to_owned()]));
     }
 
     #[test]

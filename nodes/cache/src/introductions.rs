@@ -20,19 +20,20 @@ pub struct Introductions {
 }
 
 impl Introductions {
-    /// Returns those of `peers` that the server must meet. `view` is its `CLUSTER NODES`, and `inbound` has the peers
-    /// that have connected to it.
+    /// Returns those of `peers` that the server must meet. `view` is its `CLUSTER NODES`, and `one_way` has the peers
+    /// that it is connected to and that haven't connected back.
     pub fn due<'a>(
         &mut self,
         peers: &[&'a str],
         view: &[ClusterNode],
-        inbound: &BTreeSet<String>,
+        one_way: &BTreeSet<String>,
         now: Instant,
     ) -> Vec<&'a str> {
         let previous = std::mem::take(&mut self.unknown_since);
         let is_due = |id: &&str| match view.iter().find(|node| node.id == *id) {
-            // Clients would see the handshake with a dead peer as one more node.
-            Some(node) => !node.is_me && !node.has_pending_ping && !inbound.contains(*id),
+            // A handshake with a dead peer shows as one more node. It also accepts any server that takes over the peer's
+            // port, even one of another cache.
+            Some(node) => !node.is_me && node.is_responding && one_way.contains(*id),
             None => {
                 let since = previous.get(*id).copied().unwrap_or(now);
                 self.unknown_since.insert((*id).to_owned(), since);
@@ -48,16 +49,25 @@ mod tests {
     use super::*;
     use crate::cluster::parse_node;
 
-    fn node(id: &str, flags: &str, ping_sent: u64) -> ClusterNode {
-        parse_node(&format!("{id} 127.0.0.1:1@2 {flags} - {ping_sent} 0 0 connected")).unwrap()
+    /// `state` has the fields from the time of the pending ping to the link's state.
+    fn is_due(state: &str, is_one_way: bool) -> bool {
+        let view = [parse_node(&format!("peer 127.0.0.1:1@2 master - {state}")).unwrap()];
+        let one_way = BTreeSet::from_iter(is_one_way.then(|| "peer".to_owned()));
+        !Introductions::default().due(&["peer"], &view, &one_way, Instant::now()).is_empty()
     }
 
     #[test]
     fn a_server_meets_the_live_peers_that_do_not_know_it() {
-        let view =
-            [node("me", "myself,master", 0), node("a", "master", 0), node("b", "master", 0), node("dead", "master", 7)];
-        let (peers, inbound) = (["me", "a", "b", "dead"], BTreeSet::from(["a".to_owned()]));
-        assert_eq!(Introductions::default().due(&peers, &view, &inbound, Instant::now()), ["b"]);
+        assert!(is_due("0 7 0 connected", true));
+        assert!(!is_due("0 7 0 connected", false));
+    }
+
+    #[test]
+    fn a_server_does_not_meet_dead_peers() {
+        // A link exists for a moment during each attempt to reconnect.
+        assert!(!is_due("0 7 0 disconnected", true), "it has died since the last ping");
+        assert!(!is_due("8 7 0 connected", true), "it hasn't responded to the last ping");
+        assert!(!is_due("0 0 0 connected", true), "it has never responded");
     }
 
     #[test]

@@ -131,9 +131,9 @@ impl Member {
             self.kill().await;
             return Err(CacheError::NotReady("restarting a previous primary that has an unfinished slot migration"));
         }
-        let (peers, inbound) = (self.peers(&shards), session.inbound_links().await?);
+        let (peers, one_way) = (self.peers(&shards), session.one_way_links().await?);
         let peer_ids: Vec<&str> = peers.iter().map(|(peer, _)| peer.id.as_str()).collect();
-        let due = self.introductions.due(&peer_ids, &nodes, &inbound, Instant::now());
+        let due = self.introductions.due(&peer_ids, &nodes, &one_way, Instant::now());
         let session = self.session()?;
         for (peer, _) in peers.iter().filter(|(peer, _)| due.contains(&peer.id.as_str())) {
             session.meet(peer).await?;
