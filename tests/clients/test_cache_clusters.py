@@ -47,6 +47,12 @@ def standbys(group):
         wait_for("a standby", lambda n=n: has_standby(f"{group}-000{n}"))
 
 
+def break_first_primary(fault, group):
+    """Returns the name of its host."""
+    broken = chaos(fault, f"cache-primary:{group}-0001")
+    return next(word for word in broken.replace(",", " ").split() if word.startswith("cache-node-"))
+
+
 def primary_of(cache, key):
     return cache.get_node_from_key(key).name
 
@@ -113,8 +119,7 @@ def test_a_replica_takes_over_from_a_host_that_dies_or_hangs(elasticache, group)
         for node in cache.get_primaries():
             wait_for("a replica has all", lambda node=node: node.redis_connection.wait(1, 500) == 1)
         standbys(group)
-        broken = chaos(fault, f"cache-primary:{group}-0001")
-        host = next(word for word in broken.replace(",", " ").split() if word.startswith("cache-node-"))
+        host = break_first_primary(fault, group)
         try:
             began = time.monotonic()
             for n in range(100):
@@ -129,19 +134,24 @@ def test_servers_begin_no_handshake_with_peers_that_have_died(elasticache, group
     available(elasticache, group)
     standbys(group)
     servers = [node.redis_connection for node in connect(elasticache, group, retry=None).get_nodes()]
-    killed = chaos("kill", f"cache-primary:{group}-0001")
-    host = next(word for word in killed.replace(",", " ").split() if word.startswith("cache-node-"))
-    flags = []
+
+    def flags():
+        found = set()
+        for server in servers:
+            with contextlib.suppress(redis.ConnectionError, redis.TimeoutError):
+                for node in server.execute_command("CLUSTER NODES").values():
+                    found.update(node["flags"].split(","))
+        assert "handshake" not in found
+        return found
+
+    host = break_first_primary("kill", group)
     try:
-        # Each host checks its servers' peers once a second.
-        for _ in range(3):
-            time.sleep(1)
-            for server in servers:
-                with contextlib.suppress(redis.ConnectionError, redis.TimeoutError):
-                    flags += [node["flags"] for node in server.execute_command("CLUSTER NODES").values()]
+        # That takes 15 seconds, in which each host checks its servers' peers many times.
+        wait_for("a server suspects its dead peer", lambda: flags() & {"fail?", "fail"})
     finally:
         chaos("start", host)
-    assert flags and not any("handshake" in one for one in flags)
+    available(elasticache, group)
+    standbys(group)
 
 
 def test_a_paused_primary_acknowledges_nothing_once_another_one_leads(elasticache, group):
