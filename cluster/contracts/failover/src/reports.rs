@@ -72,7 +72,12 @@ impl DecisionDebouncer {
             Decision::DropStandby => polls_min.max(DROP_STANDBY_POLLS_MIN),
             Decision::Promote => polls_min,
         };
-        if self.count < needed { Decision::NoChange } else { decision }
+        if self.count < needed {
+            return Decision::NoChange;
+        }
+        // No decisions arrive while the group has no standby, and this count must not be held against the next one.
+        self.last = None;
+        decision
     }
 }
 
@@ -109,6 +114,15 @@ mod tests {
         );
         assert_eq!((decide(Decision::Promote), decide(Decision::DropStandby)), (Decision::Promote, Decision::NoChange));
         assert_eq!(DecisionDebouncer::default().confirm(Decision::Promote, 2), Decision::NoChange);
+    }
+
+    #[test]
+    fn a_standby_that_has_returned_is_not_dropped_after_one_poll() {
+        let mut debouncer = DecisionDebouncer::default();
+        for _ in 0..2 {
+            let is_dropped = [(); 3].map(|()| debouncer.confirm(Decision::DropStandby, 1) == Decision::DropStandby);
+            assert_eq!(is_dropped, [false, false, true]);
+        }
     }
 
     #[test]
