@@ -67,9 +67,25 @@ fn bring_all(
     (came, result)
 }
 
+/// A busy machine completes fewer operations a second, so a seed that lacks nothing but operations runs once more, for
+/// twice as long. Running on after the last fault would count operations that no fault has met.
 pub async fn one(setting: &Setting, mode: &'static str, seed: u64, faults: &[Fault], limits: &Limits) -> Result<Seed> {
+    let mut done = attempt(setting, mode, seed, faults, limits).await?;
+    let is_short = |done: &Seed| done.verdict == Verdict::Clean && done.counts.ok < limits.operations_min;
+    if is_short(&done) {
+        println!("{}; too few operations, repeating it for twice as long", done.line());
+        done = attempt(setting, mode, seed, faults, &Limits { seconds: limits.seconds * 2, ..limits.clone() }).await?;
+    }
+    if is_short(&done) {
+        let why = format!("{} operations were answered, {} are wanted", done.counts.ok, limits.operations_min);
+        done.verdict = Verdict::Failed(why);
+    }
+    Ok(done)
+}
+
+async fn attempt(setting: &Setting, mode: &'static str, seed: u64, faults: &[Fault], limits: &Limits) -> Result<Seed> {
     setting.up()?;
-    let table = format!("registers-{seed}-{}", std::process::id());
+    let table = format!("registers-{seed}-{}s-{}", limits.seconds, std::process::id());
     setting.create_table(&table).await?;
     let workload = setting.workload(&table, seed, limits.clients, limits.keys, limits.pause_ms);
     let stop = Arc::new(AtomicBool::new(false));
@@ -97,9 +113,6 @@ pub async fn one(setting: &Setting, mode: &'static str, seed: u64, faults: &[Fau
             (Err(e), _) => Some(format!("{e:#}")),
             (_, Err(e)) => Some(e),
             _ if hit < planned => Some(format!("{hit} of {planned} faults hit a leader")),
-            _ if counted.ok < limits.operations_min => {
-                Some(format!("{} operations were answered, {} are wanted", counted.ok, limits.operations_min))
-            }
             _ if share > limits.unknown_max => Some(format!("{share:.1} % of the outcomes are unknown")),
             _ => None,
         };
