@@ -50,8 +50,8 @@ pub fn described_services() -> Vec<(&'static dyn Covered, &'static ServiceDescri
         (breakwater_lambda::service(), &breakwater_lambda::DESCRIPTION),
         (breakwater_eventbridge::service(), &breakwater_eventbridge::DESCRIPTION),
         (breakwater_scheduler::service(), &breakwater_scheduler::DESCRIPTION),
-        (breakwater_s3::service(), &breakwater_s3::DESCRIPTION),
-        (breakwater_s3::control_service(), &breakwater_s3::DESCRIPTION),
+        (breakwater_s3_management::service(), &breakwater_s3_management::DESCRIPTION),
+        (breakwater_s3_management::control_service(), &breakwater_s3_management::DESCRIPTION),
         (breakwater_config::service(), &breakwater_config::DESCRIPTION),
         (breakwater_cloudwatch::service(), &breakwater_cloudwatch::DESCRIPTION),
         (breakwater_autoscaling::service(), &breakwater_autoscaling::DESCRIPTION),
@@ -154,7 +154,7 @@ pub fn start(
     breakwater_rds::serve_admin(&rds, pages);
     let dax = breakwater_dax::start(platform, settings.dax, settings.dax_nodes);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
-    let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
+    let s3 = breakwater_s3_management::start(platform, keys.clone(), sns.clone());
     crate::peer_buckets::connect(platform, s3.clone(), rds.clone());
     balancers.deliver_logs_to(s3.clone());
     ec2.deliver_logs_to(Box::new(crate::log_buckets::FlowLogBuckets(s3.clone())));

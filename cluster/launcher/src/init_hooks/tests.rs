@@ -1,4 +1,4 @@
-//! tests/clients/test_init_hooks.py tests the hooks with a region.
+//! tests/clients/region/test_init_hooks.py tests the hooks with a region.
 
 use super::discovery::{Discovery, HookKind, discover};
 use super::overlay::Overlay;

@@ -1,36 +1,11 @@
 //! An account's Block Public Access settings, which are operations of the S3 Control API. A bucket is subject to a
 //! setting if it or its account has it.
 
-use crate::buckets::tags::{ListTagsForResource, TagResource, UntagResource};
 use crate::errors::{denied, invalid_request};
-use crate::on_bucket::bucket_entry;
 use crate::prelude::*;
 use crate::settings::PUBLIC_ACCESS;
-use breakwater_aws::{Protocol, Service, entry};
 use breakwater_types::AccountId;
 use serde::Serialize;
-
-#[inline(never)]
-pub fn control_service() -> &'static Service<Context> {
-    &CONTROL_SERVICE
-}
-
-const CONTROL_SERVICE: Service<Context> = Service {
-    name: "s3",
-    global: false,
-    target_prefix: "",
-    model_namespace: "",
-    protocol: Protocol::Model("s3control"),
-    operations: &[
-        entry::<DeletePublicAccessBlock>(),
-        entry::<GetPublicAccessBlock>(),
-        bucket_entry::<ListTagsForResource>(),
-        entry::<PutPublicAccessBlock>(),
-        bucket_entry::<TagResource>(),
-        bucket_entry::<UntagResource>(),
-    ],
-    missing: &[],
-};
 
 const SETTINGS: [&str; 4] = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"];
 
@@ -96,7 +71,7 @@ macro_rules! on_account {
     };
 }
 
-struct GetPublicAccessBlock;
+pub struct GetPublicAccessBlock;
 
 impl Operation for GetPublicAccessBlock {
     on_account!(GetPublicAccessBlock, AccountRequest, Access::Read, "s3:GetAccountPublicAccessBlock");
@@ -110,7 +85,7 @@ impl Operation for GetPublicAccessBlock {
     }
 }
 
-struct PutPublicAccessBlock;
+pub struct PutPublicAccessBlock;
 
 impl Operation for PutPublicAccessBlock {
     on_account!(PutPublicAccessBlock, PutRequest, Access::PermissionsManagement, "s3:PutAccountPublicAccessBlock");
@@ -126,7 +101,7 @@ impl Operation for PutPublicAccessBlock {
     }
 }
 
-struct DeletePublicAccessBlock;
+pub struct DeletePublicAccessBlock;
 
 impl Operation for DeletePublicAccessBlock {
     on_account!(

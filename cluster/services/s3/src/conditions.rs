@@ -3,6 +3,7 @@
 use crate::encryption::{EncryptionMembers, POLICY_MEMBERS};
 use crate::prelude::*;
 use crate::settings::ABAC;
+use breakwater_aws::OperationEntry;
 use breakwater_aws::content::{Channel, Content};
 use breakwater_resources::{Names, Tags, resource_tags};
 use breakwater_types::AccountId;
@@ -55,13 +56,13 @@ pub const fn keys_of<T: OnBucket>() -> Names {
 }
 
 /// Whether some operation sets a key on every node. `is_upgraded` is false while older nodes may be running.
-pub fn is_supported(key: &str, is_upgraded: bool) -> bool {
+pub fn is_supported(operations: &[OperationEntry<Context>], key: &str, is_upgraded: bool) -> bool {
     let is_key = |listed: &&str| match listed.strip_suffix("${TagKey}") {
         Some(prefix) => key.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
         None => listed.eq_ignore_ascii_case(key),
     };
     match is_upgraded {
-        true => crate::SERVICE.operations.iter().flat_map(|operation| operation.condition_keys).any(is_key),
+        true => operations.iter().flat_map(|operation| operation.condition_keys).any(is_key),
         false => OLD_FORMAT_KEYS.iter().any(is_key),
     }
 }
@@ -142,19 +143,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operation_lists_only_the_keys_that_it_can_set() {
-        let listing = |key: &str| -> Vec<&str> {
-            let operations = crate::SERVICE.operations.iter();
-            operations.filter(|entry| entry.condition_keys.contains(&key)).map(|entry| entry.name).collect()
-        };
-        assert_eq!(listing("s3:max-keys"), ["ListObjectVersions", "ListObjects", "ListObjectsV2"]);
-        assert_eq!(listing("s3:if-none-match"), ["CompleteMultipartUpload", "CopyObject", "PutObject"]);
-        assert_eq!(listing(REQUEST_TAG_KEYS), ["CopyObject", "CreateMultipartUpload", "PutObject", "PutObjectTagging"]);
-    }
-
-    #[test]
     fn new_keys_are_supported_once_every_node_sets_them() {
-        let supported = |key| [false, true].map(|is_upgraded| is_supported(key, is_upgraded));
+        let supported =
+            |key| [false, true].map(|is_upgraded| is_supported(crate::object_operations(), key, is_upgraded));
         assert_eq!(supported("S3:Prefix"), [true, true]);
         assert_eq!(supported("s3:existingobjecttag/stage"), [false, true]);
         assert_eq!(supported("s3:AccessPointNetworkOrigin"), [false, false]);

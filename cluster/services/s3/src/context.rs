@@ -8,16 +8,18 @@ use crate::notifications::Notifier;
 use crate::prelude::*;
 use crate::record::bucket_key;
 use crate::replication::Peers;
-use breakwater_aws::Authorizer;
+use breakwater_aws::{Authorizer, OperationEntry};
 use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
 use breakwater_meta::{MetaClient, Txn};
-use breakwater_resources::{Clients, Store};
-use breakwater_service_keys::{DataKeyCache, ServiceKeys};
+use breakwater_resources::{Clients, Platform, Store};
+use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use breakwater_types::{Formats, Region, SharedClock, formats};
 use std::sync::OnceLock;
 
 pub struct Context {
+    /// All of S3's.
+    pub(crate) operations: &'static [OperationEntry<Context>],
     pub meta: MetaClient,
     pub blobs: Arc<Blobs>,
     pub clock: SharedClock,
@@ -26,14 +28,39 @@ pub struct Context {
     pub(crate) transfers: Transfers,
     pub keys: ServiceKeys,
     pub bucket_keys: DataKeyCache,
-    pub(crate) notifier: Notifier,
+    pub notifier: Notifier,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) clients: Clients,
-    pub(crate) access_logs: Arc<LogBuffer>,
+    pub access_logs: Arc<LogBuffer>,
     pub(crate) peers: OnceLock<Box<dyn Peers>>,
 }
 
 impl Context {
+    pub fn new(
+        platform: &Platform,
+        keys: Arc<Keys>,
+        sns: Arc<breakwater_sns::Context>,
+        operations: &'static [OperationEntry<Context>],
+    ) -> Context {
+        let keys = ServiceKeys::new(platform, keys, "s3.amazonaws.com");
+        Context {
+            operations,
+            meta: platform.meta.clone(),
+            blobs: platform.blobs.clone(),
+            clock: platform.clock.clone(),
+            region: platform.region.clone(),
+            formats: platform.formats.clone(),
+            transfers: Default::default(),
+            bucket_keys: DataKeyCache::new(keys.clone()),
+            keys,
+            notifier: Notifier::new(platform, sns),
+            authorizer: platform.authorizer.clone(),
+            clients: platform.clients("s3.amazonaws.com"),
+            access_logs: Arc::default(),
+            peers: Default::default(),
+        }
+    }
+
     pub fn store(&self) -> Store<'_> {
         Store { meta: &self.meta, conflict }
     }

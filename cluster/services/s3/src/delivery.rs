@@ -238,12 +238,7 @@ impl Context {
     }
 
     /// Writes a server access log, if the target's policy or its ACL allows that.
-    pub(crate) async fn put_access_log(
-        &self,
-        batch: &BatchKey,
-        target: &LogTarget,
-        lines: Bytes,
-    ) -> Result<(), AwsError> {
+    pub async fn put_access_log(&self, batch: &BatchKey, target: &LogTarget, lines: Bytes) -> Result<(), AwsError> {
         let found = self.find_target(&batch.account, &target.target_bucket).await?;
         let key = target.object_key(batch, &self.region, self.clock.unix_ms());
         let source_arn = format!("arn:aws:s3:::{}", batch.bucket);

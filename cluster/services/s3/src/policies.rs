@@ -7,6 +7,7 @@ use crate::encryption::EncryptionMembers;
 use crate::errors::denied;
 use crate::prelude::*;
 use crate::settings::PUBLIC_ACCESS;
+use breakwater_aws::OperationEntry;
 use breakwater_aws::{Identity, Principal, ResourcePolicy};
 use breakwater_policy::{Caller, CallerKind, Named, Policy, Question, Sources, Use, decide};
 use breakwater_resources::resource_policies::{self, for_authorization};
@@ -80,7 +81,12 @@ pub fn check_manager(principal: &Principal, bucket: &Bucket, operation: &str) ->
 }
 
 /// Validates a new policy for a bucket.
-pub fn check(document: &str, bucket: &Bucket, is_upgraded: bool) -> Result<(), AwsError> {
+pub fn check(
+    document: &str,
+    bucket: &Bucket,
+    operations: &[OperationEntry<Context>],
+    is_upgraded: bool,
+) -> Result<(), AwsError> {
     let malformed = |message: String| AwsError::client("MalformedPolicy", message);
     if document.len() > POLICY_BYTES_MAX {
         let message =
@@ -92,7 +98,7 @@ pub fn check(document: &str, bucket: &Bucket, is_upgraded: bool) -> Result<(), A
     let policy = Policy::parse_new(document, rules).map_err(|e| malformed(e.to_string()))?;
     let is_unknown = |key: &&str| {
         let is_own = key.get(..3).is_some_and(|service| service.eq_ignore_ascii_case("s3:"));
-        is_own && !conditions::is_supported(key, is_upgraded)
+        is_own && !conditions::is_supported(operations, key, is_upgraded)
     };
     // A key that no request sets would make a Deny ineffective.
     if let Some(key) = policy.keys().find(is_unknown) {
@@ -226,7 +232,10 @@ mod tests {
             statement[name] = value.clone();
         }
         let document = json!({"Version": "2012-10-17", "Statement": statement}).to_string();
-        check(&document, &bucket(settings), true).err().map(|e| e.code.into_owned()).unwrap_or_default()
+        check(&document, &bucket(settings), crate::object_operations(), true)
+            .err()
+            .map(|e| e.code.into_owned())
+            .unwrap_or_default()
     }
 
     #[test]
@@ -241,7 +250,7 @@ mod tests {
         ] {
             assert_eq!(code(overrides.clone(), block_all_public_access()), expected, "{overrides}");
         }
-        assert!(check("{", &bucket(block_all_public_access()), true).is_err());
+        assert!(check("{", &bucket(block_all_public_access()), crate::object_operations(), true).is_err());
     }
 
     #[test]

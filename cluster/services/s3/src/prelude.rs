@@ -1,7 +1,7 @@
 //! The imports that the operations share.
 
 pub use crate::context::Context;
-pub(crate) use crate::errors;
+pub use crate::errors;
 pub use crate::on_bucket::{Input, NoFields, OnBucket, Other, Subject};
 pub use crate::record::{Bucket, Object, Versioning};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};

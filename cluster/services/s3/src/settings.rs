@@ -278,7 +278,7 @@ setting!(
     other = Other { ignored: &["ChecksumAlgorithm", "ConfirmRemoveSelfBucketAccess"], ..Other::DOCUMENT },
     |it| {
         let policy = it.request.policy.as_str();
-        policies::check(policy, it.bucket, it.ctx.is_upgraded())?;
+        policies::check(policy, it.bucket, it.ctx.operations, it.ctx.is_upgraded())?;
         let invalid = |arn: String| {
             AwsError::client("MalformedPolicy", "Invalid principal in policy").with_extra("Detail", json!(arn))
         };
@@ -286,7 +286,7 @@ setting!(
         it.ctx
             .change_bucket(it.call, it.bucket, &|changed| {
                 // Block Public Access may have been enabled since the first check.
-                policies::check(policy, changed, it.ctx.is_upgraded())?;
+                policies::check(policy, changed, it.ctx.operations, it.ctx.is_upgraded())?;
                 changed.policy = Some(policy.to_owned());
                 changed.principal_ids = principal_ids.clone();
                 Ok(())

@@ -44,7 +44,7 @@ fn write_sparse(path: &Path, data: &[u8]) -> std::io::Result<()> {
     let mut file = fs::File::options().create(true).append(false).write(true).truncate(false).open(path)?;
     let at = file.seek(SeekFrom::End(0))?;
     for (n, block) in data.chunks(BLOCK_BYTES).enumerate() {
-        if block.iter().any(|byte| *byte != 0) {
+        if block != &[0; BLOCK_BYTES][..block.len()] {
             file.seek(SeekFrom::Start(at + (n * BLOCK_BYTES) as u64))?;
             file.write_all(block)?;
         }

@@ -14,7 +14,7 @@ use crate::errors::{denied, from_store, no_bucket};
 use crate::prelude::*;
 use crate::record::bucket_key;
 use crate::requests::decoded;
-use crate::{OPERATIONS, cors, post, website};
+use crate::{cors, post, website};
 use breakwater_aws::Principal;
 use breakwater_aws::content::{Authenticated, Authentication, Channel};
 use breakwater_front::objects::{bucket_of, is_control, normalized, website_of};
@@ -44,6 +44,12 @@ const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
 
 pub fn model() -> &'static Model {
     breakwater_models::get("s3").expect("the model is embedded")
+}
+
+/// Returns the handler that serves browsers: forms, unsigned requests, CORS and websites.
+pub fn web_handler(platform: &breakwater_resources::Platform, context: Arc<Context>) -> Arc<dyn WebHandler> {
+    let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
+    Arc::new(Web::new(context, verifier))
 }
 
 pub struct Web {
@@ -213,7 +219,13 @@ impl Exchange<'_> {
             "CreateBucket" => Err(denied()),
             "CopyObject" | "UploadPartCopy" => refused("copy objects"),
             "CreateMultipartUpload" => refused("initiate multipart uploads"),
-            _ if OPERATIONS.iter().any(|entry| entry.name == operation && entry.plane == Plane::Control) => {
+            _ if self
+                .web
+                .ctx
+                .operations
+                .iter()
+                .any(|entry| entry.name == operation && entry.plane == Plane::Control) =>
+            {
                 self.web.limits.count_management_call(&bucket.account)
             }
             _ => Ok(()),

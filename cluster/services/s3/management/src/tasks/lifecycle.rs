@@ -1,14 +1,14 @@
 //! Applies lifecycle rules to each bucket: once a day, and whenever its rules change.
 
 use super::{STORE_TIMEOUT, next_page};
-use crate::lifecycle::{LIFECYCLE, LifecycleAction, NoncurrentVersion, Rules};
-use crate::multipart::abort;
-use crate::notifications::EventType;
-use crate::prelude::*;
-use crate::record::{BUCKETS, ReplicationStatus, Upload, bucket_key};
-use crate::versions::{Condition, Plan};
 use breakwater_meta::{Entry, MetaError, RangeRequest};
 use breakwater_resources::{Pass, Task, TaskError};
+use breakwater_s3::lifecycle::{LIFECYCLE, LifecycleAction, NoncurrentVersion, Rules};
+use breakwater_s3::multipart::abort;
+use breakwater_s3::notifications::EventType;
+use breakwater_s3::prelude::*;
+use breakwater_s3::record::{BUCKETS, ReplicationStatus, Upload, bucket_key};
+use breakwater_s3::versions::{Condition, Plan};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::time::Duration;

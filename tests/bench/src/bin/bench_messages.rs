@@ -1,8 +1,8 @@
 //! `scripts/bench messages`: benchmarks SQS, alternating with single-process emulators, and PutLogEvents.
 
 use anyhow::{Context, Result, ensure};
+use breakwater_benchmarks::access_key;
 use breakwater_testkit::client::{AccessKey, Client};
-use breakwater_tests::measure::access_key;
 use clap::Parser;
 use futures::future::try_join_all;
 use serde_json::{Value, json};

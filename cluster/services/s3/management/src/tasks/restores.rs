@@ -1,12 +1,12 @@
 //! Completes the restores of archived objects, and expires the restored copies.
 
 use super::next_page;
-use crate::archive::{RestoreTimer, TIMERS, expiry, set_timer, timers_at};
-use crate::context::Context;
-use crate::notifications::EventType;
-use crate::record::Restore;
 use breakwater_meta::RangeRequest;
 use breakwater_resources::{Pass, Task, TaskError, Versioned};
+use breakwater_s3::Context;
+use breakwater_s3::archive::{RestoreTimer, TIMERS, expiry, set_timer, timers_at};
+use breakwater_s3::notifications::EventType;
+use breakwater_s3::record::Restore;
 use breakwater_types::rfc3339_ms;
 use serde_json::json;
 use std::sync::Arc;

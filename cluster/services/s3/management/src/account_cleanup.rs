@@ -1,10 +1,10 @@
 //! S3's part in the reset and the deletion of an account: its buckets, whose names belong to the region, and their queued
 //! events. The keys of objects and of their blobs have the account's id.
 
-use crate::notifications::{QUEUES, QueuedEvent};
-use crate::record::{BUCKETS, Bucket};
 use breakwater_resources::account_cleanup::{AccountCleanup, Purge};
 use breakwater_resources::{TaskError, Versioned};
+use breakwater_s3::notifications::{QUEUES, QueuedEvent};
+use breakwater_s3::record::{BUCKETS, Bucket};
 use futures::future::BoxFuture;
 
 pub struct S3Cleanup;

@@ -1,10 +1,10 @@
 //! Writes the access logs that this node has buffered to their target buckets.
 
-use crate::context::Context;
-use crate::logging::{Batch, BatchKey, LogTarget};
 use breakwater_aws::AwsError;
 use breakwater_resources::queues::is_transient;
 use breakwater_resources::{Pass, Task, TaskError};
+use breakwater_s3::Context;
+use breakwater_s3::logging::{Batch, BatchKey, LogTarget};
 use bytes::Bytes;
 use futures::StreamExt;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //! thread drives all connections, which leaves the second of two cores to the server.
 
 use anyhow::{Context, Result, ensure};
-use breakwater_tests::measure::cpu_us;
+use breakwater_benchmarks::cpu_us;
 use breakwater_uring::Ring;
 use clap::Parser;
 use futures::TryStreamExt;

@@ -173,7 +173,7 @@ pub const BUCKET_ITEM: ConfigType = ConfigType {
         ("policy", "policyText"),
         ("iD", "id"),
     ],
-    denial: Some(crate::admission::denial),
+    denial: Some(breakwater_s3::admission::denial),
     propose: Some(super::proposal::bucket),
     ..ConfigType::DEFAULT
 };

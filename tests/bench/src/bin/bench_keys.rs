@@ -1,8 +1,8 @@
 //! `scripts/bench keys`: benchmarks calls of KMS and Secrets Manager, alternating with single-process emulators.
 
 use anyhow::{Context, Result, ensure};
+use breakwater_benchmarks::access_key;
 use breakwater_testkit::client::{AccessKey, Client};
-use breakwater_tests::measure::access_key;
 use clap::Parser;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -4,8 +4,8 @@
 //! principals with few and many policies, before and after there are many users, and prints a table.
 
 use anyhow::{Context, Result, bail, ensure};
+use breakwater_benchmarks::{access_key, cpu_us};
 use breakwater_testkit::client::{AccessKey, Client};
-use breakwater_tests::measure::{access_key, cpu_us};
 use clap::Parser;
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -1,14 +1,14 @@
 //! Works off the backlog of replication. Each source bucket has a worker of its own.
 
 use super::next_page;
-use crate::context::Context;
-use crate::notifications::EventType;
-use crate::record::{Bucket, Object, ReplicationStatus, VersionRef};
-use crate::replication::{BACKLOG, Configuration, Failure, Replicator};
 use breakwater_aws::AwsError;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, RangeRequest, prefix_end};
 use breakwater_resources::{Leadership, Pass, Task, TaskError, Versioned};
+use breakwater_s3::Context;
+use breakwater_s3::notifications::EventType;
+use breakwater_s3::record::{Bucket, Object, ReplicationStatus, VersionRef};
+use breakwater_s3::replication::{BACKLOG, Configuration, Failure, Replicator};
 use breakwater_types::rfc3339_ms;
 use futures::StreamExt;
 use futures::future::BoxFuture;

@@ -1,12 +1,12 @@
 //! The bucket that a stack would create from CloudFormation's properties, for AWS Config's proactive rules.
 
 use super::settings::{PUBLIC_ACCESS, complete, has_object_lock};
-use crate::acl::{canned, canonical_id};
-use crate::admission::BUCKET_TYPE;
-use crate::encryption::Rule;
-use crate::settings::block_all_public_access;
 use breakwater_aws::Proposed;
 use breakwater_descriptions::proposal::{is_true, name, number};
+use breakwater_s3::acl::{canned, canonical_id};
+use breakwater_s3::admission::BUCKET_TYPE;
+use breakwater_s3::encryption::Rule;
+use breakwater_s3::settings::block_all_public_access;
 use breakwater_types::Scope;
 use serde_json::{Value, json};
 

@@ -2,12 +2,12 @@
 //! that failed.
 
 use super::{STORE_TIMEOUT, next_page};
-use crate::piece::Piece;
-use crate::prelude::*;
-use crate::record::{Garbage, PENDING, PendingDeletion, Upload, UploadedPart, parts, pending_key, random_id};
 use breakwater_blobs::deletion;
 use breakwater_meta::{RangeRequest, Txn};
 use breakwater_resources::{Pass, Task, TaskError};
+use breakwater_s3::piece::Piece;
+use breakwater_s3::prelude::*;
+use breakwater_s3::record::{Garbage, PENDING, PendingDeletion, Upload, UploadedPart, parts, pending_key, random_id};
 use breakwater_types::AccountId;
 use std::time::Duration;
 use tokio::time::Instant;

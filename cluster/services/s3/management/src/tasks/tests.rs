@@ -1,14 +1,14 @@
 //! Runs the tasks on a real control store.
 
 use super::{AdvanceRestores, ApplyLifecycleRules, CollectGarbage, ReplicateObjects};
-use crate::checksums::Expected;
-use crate::piece::SPLIT_BYTES;
-use crate::prelude::*;
-use crate::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending_key};
-use crate::staging::{Staged, renewed};
-use crate::versions::Plan;
 use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_meta::records::{NodeRecord, node_key, to_stored};
+use breakwater_s3::checksums::Expected;
+use breakwater_s3::piece::SPLIT_BYTES;
+use breakwater_s3::prelude::*;
+use breakwater_s3::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending_key};
+use breakwater_s3::staging::{Staged, renewed};
+use breakwater_s3::versions::Plan;
 use breakwater_service_testkit::TestNode;
 use breakwater_types::NodeKind;
 use bytes::Bytes;
@@ -141,8 +141,8 @@ async fn a_version_whose_rule_is_removed_leaves_the_backlog_and_never_expires() 
 
     node.run_once(&ReplicateObjects::new(ctx.clone())).await.unwrap();
     assert_eq!(node.invoke("s3", "HeadObject", object.clone()).await.unwrap()["ReplicationStatus"], "FAILED");
-    let backlog = crate::replication::BACKLOG.as_bytes();
-    let entries: Vec<crate::record::VersionRef> =
+    let backlog = breakwater_s3::replication::BACKLOG.as_bytes();
+    let entries: Vec<breakwater_s3::record::VersionRef> =
         ctx.store().all(&ctx.internal_call(&bucket.account), backlog).await.unwrap();
     assert_eq!(entries, []);
 
