@@ -11,7 +11,7 @@ from typing import Any
 import boto3
 from botocore.config import Config
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 
 from calls import until
 from stream_readers import Json, LineageReader
