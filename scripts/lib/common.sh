@@ -164,16 +164,28 @@ nodes() { echo --package=breakwater; }
 # shellcheck disable=SC2034
 programs=(host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node blob-node)
 
-# A virtual environment with the official Python clients.
+# Adds the packages that the file $1 of tests/clients lists to .venv, unless it has them. Concurrent callers wait.
+need_in_venv() (
+  exec 8<"$here/tests/clients/requirements.txt"
+  flock 8
+  cmp -s "$here/tests/clients/$1" "$venv/$1" && return 0
+  python3 -c 'import ensurepip' 2>/dev/null || need_packages python3 python3-venv
+  say "installing the packages of tests/clients/$1 into .venv"
+  [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+  "$venv/bin/pip" install -q --no-compile --disable-pip-version-check -r "$here/tests/clients/$1"
+  cp "$here/tests/clients/$1" "$venv"
+)
+
+# A virtual environment with the official Python clients, pytest and the linters.
 need_python_clients() {
   venv="$here/.venv"
-  if [ ! -x "$venv/bin/pytest" ] || [ "$here/tests/clients/requirements.txt" -nt "$venv/done" ]; then
-    need_packages python3 python3-venv
-    say "installing boto3, the aws CLI and pytest into .venv"
-    python3 -m venv "$venv"
-    "$venv/bin/pip" install -q --disable-pip-version-check -r "$here/tests/clients/requirements.txt"
-    touch "$venv/done"
-  fi
+  need_in_venv requirements.txt
+}
+
+# The frameworks and peers that no smoke test needs.
+need_more_python_clients() {
+  need_python_clients
+  need_in_venv more-requirements.txt
 }
 
 # Creates the virtual environment $1 with the packages that the file $2 lists, unless it has them. Concurrent callers wait.

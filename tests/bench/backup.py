@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 import boto3
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from own_region import BREAKWATER, create, retried
 
 MB = 1_000_000

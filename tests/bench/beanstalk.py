@@ -20,7 +20,7 @@ from typing import Any
 
 import boto3
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from beanstalk_lab import COMMAND, HTTP_PORTS, TWO_INSTANCES, BeanstalkLab, Environment, Options, get, python_files
 from ec2_lab import poll
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import boto3
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from ec2_lab import TIMEOUT_S, Instance
 from own_region import BREAKWATER
 from ssm_lab import FINAL_STATUSES, Fleet, Repository

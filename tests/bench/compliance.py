@@ -15,7 +15,7 @@ import time
 
 import boto3
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from calls import until
 from config_lab import TIMEOUT_S, Recording
 from subscribers import Subscriber

@@ -12,7 +12,7 @@ from typing import Any
 
 import boto3
 
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from identities import allow, name
 from lambda_lab import Function, Functions
 from sqs_lab import Queue, SignedRequest, json_request, read_json

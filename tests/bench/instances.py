@@ -14,7 +14,7 @@ from typing import Any
 
 import boto3
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from ec2_lab import Instance, Lab, poll
 
 LAUNCHES, IDLE_INSTANCES, ROUNDS = 5, 30, 3

@@ -9,7 +9,7 @@ from typing import Any
 import boto3
 from region import breakwater, hosts
 
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients"))
+sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients/support"))
 from own_region import retried
 from sqs_lab import Queue, json_request, long_polls, read_json
 

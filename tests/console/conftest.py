@@ -13,11 +13,10 @@ from selenium import webdriver
 from selenium.webdriver.chrome.options import Options
 from selenium.webdriver.chrome.service import Service
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
-from calls import outcome  # noqa: E402
-from config_recorder import start_recorder  # noqa: E402
-from derived.account import Account  # noqa: E402
-from people import ADMINISTRATOR, PASSWORD, Browser, name  # noqa: E402
+from calls import outcome
+from config_recorder import start_recorder
+from derived.account import Account
+from people import ADMINISTRATOR, PASSWORD, Browser, name
 
 ONCE = Config(retries={"total_max_attempts": 1}, read_timeout=20)
 FLAGS = (

@@ -3,10 +3,12 @@
 import pytest
 from beanstalk_lab import COMMAND, LAUNCH, SINGLE_INSTANCE, TWO_INSTANCES, BeanstalkLab, python_files
 from derived.account import Account
-from ec2_lab import long_only, poll
+from ec2_lab import poll
 from identities import allow
 from people import PASSWORD
 from selenium.common.exceptions import WebDriverException
+
+pytestmark = pytest.mark.uses("ec2", "elasticbeanstalk")
 
 EVERYTHING = allow("*", "*")
 HANGING = {"application.py": "import time\ntime.sleep(3600)\n"}
@@ -87,6 +89,7 @@ def test_a_failed_environment_shows_its_reason_and_names_as_text(at, own_account
     assert at.title == "Not found"
 
 
+@pytest.mark.slow
 def test_a_denial_replaces_only_its_part(at, own_account, lab, failed):
     denied = [f"elasticbeanstalk:{action}" for action in ("DescribeEvents", "DescribeEnvironmentHealth", "RestartAppServer")]
     sign_in(at, own_account, f"environment?id={failed.id}", denied)
@@ -103,7 +106,7 @@ def test_a_denial_replaces_only_its_part(at, own_account, lab, failed):
     assert lab.application in evaluate(at, ".application h2")
 
 
-@long_only
+@pytest.mark.long
 def test_the_page_follows_deployments_in_each_zone(at, own_account, lab):
     def wait_for(version):
         expected = [["Ok", version, "Deployed", "healthy"]] * 2

@@ -11,7 +11,7 @@ from people import Browser
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
 
-pytestmark = pytest.mark.no_retry
+pytestmark = [pytest.mark.no_retry, pytest.mark.uses("s3")]
 
 # Each function resolves to a response's status and text, or to "blocked" if the browser withholds it.
 PAGE = """<!doctype html><title>no scripts</title><h1>Uploads</h1><script>
@@ -103,6 +103,7 @@ def test_a_page_uploads_to_another_bucket(driver, s3, signer, origin, uploads):
     assert sizes(s3, uploads) == {"photo.bin": 1 << 20, "put.bin": 3 << 20}
 
 
+@pytest.mark.slow
 def test_without_a_cors_rule_the_browser_blocks_the_page(driver, s3, signer, origin, uploads):
     assert call(driver, "put", sign_put(signer, uploads), 10) == "blocked"
     allow_origin(s3, uploads, "http://other.localhost", "POST", "PUT")
@@ -121,6 +122,7 @@ def test_without_a_cors_rule_the_browser_blocks_the_page(driver, s3, signer, ori
     assert call(driver, "post", sign_form(signer, uploads), 10) == "blocked"
 
 
+@pytest.mark.slow
 def test_oversized_and_expired_uploads_are_denied(driver, s3, signer, origin, uploads):
     allow_origin(s3, uploads, origin, "POST", "PUT")
     for size in (1 << 20) + 1, 30 << 20:

@@ -1,7 +1,10 @@
 """Buckets in the console, folder by folder."""
 
+import pytest
 from conftest import ONCE
 from identities import name
+
+pytestmark = pytest.mark.uses("s3")
 
 
 def test_a_buckets_folders_are_followed(at, session, person, account):

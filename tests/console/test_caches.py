@@ -10,6 +10,8 @@ from identities import allow, name, policy
 from own_region import wait_for
 from plots import Plot
 
+pytestmark = pytest.mark.uses("dax", "elasticache")
+
 
 @pytest.fixture(params=[{"NumCacheClusters": 2}])
 def group(request, session):
@@ -57,6 +59,7 @@ def test_a_cache_shows_its_hit_rate_and_fails_over(at, session, person, account,
 
 
 @pytest.mark.parametrize("group", [{"NumNodeGroups": 2, "ReplicasPerNodeGroup": 1}], indirect=True)
+@pytest.mark.slow
 def test_shards_are_shown_and_fail_over_one_by_one(at, person, account, group):
     name, endpoint = group()["ReplicationGroupId"], group()["ConfigurationEndpoint"]
     at.sign_in(account, person, page=f"cache?name={name}")

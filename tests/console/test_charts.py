@@ -2,7 +2,6 @@
 
 import datetime
 import json
-import os
 import time
 import urllib.parse
 
@@ -15,6 +14,8 @@ from people import ADMINISTRATOR
 from plots import Plot
 from selenium.webdriver import ActionChains, Keys
 from selenium.webdriver.common.by import By
+
+pytestmark = pytest.mark.uses("cloudwatch", "dynamodb")
 
 LABEL = "<img src=x onerror=alert(1)>"
 
@@ -104,6 +105,7 @@ def test_the_time_range_is_chosen_and_stays_in_the_address(at, person, account, 
     assert view(at) == {"range": 604_800} and at.text("#time-range span").startswith("Live")
 
 
+@pytest.mark.slow
 def test_new_values_appear_without_a_reload(at, person, account, dashboard):
     dashboard.save(period=1)
     at.sign_in(account, person, page=dashboard.page)
@@ -113,7 +115,7 @@ def test_new_values_appear_without_a_reload(at, person, account, dashboard):
     wait_for("the new value", lambda: plot.legend()[0] == f"{LABEL} 7 MiB")
 
 
-@pytest.mark.skipif("BREAKWATER_LONG" not in os.environ, reason="the cards are updated every 30 s")
+@pytest.mark.long("the cards are updated every 30 s")
 def test_an_alarms_state_is_updated_beside_its_chart(at, person, account, dashboard):
     cloudwatch, alarm = dashboard.cloudwatch, {
         "AlarmName": dashboard.name, "Namespace": dashboard.name, "MetricName": "Size", "Statistic": "Average", "Period": 60,
@@ -129,6 +131,7 @@ def test_an_alarms_state_is_updated_beside_its_chart(at, person, account, dashbo
         cloudwatch.delete_alarms(AlarmNames=[dashboard.name])
 
 
+@pytest.mark.slow
 def test_a_resources_chart_has_the_thresholds_of_its_alarms(at, session, person, account):
     dynamodb, cloudwatch = (session.client(service, config=ONCE) for service in ("dynamodb", "cloudwatch"))
     table = make_table(dynamodb)
@@ -146,6 +149,7 @@ def test_a_resources_chart_has_the_thresholds_of_its_alarms(at, session, person,
         dynamodb.delete_table(TableName=table)
 
 
+@pytest.mark.slow
 def test_a_fault_is_marked_on_the_time_axis(at, person, account, dashboard):
     at.sign_in(account, person, page=dashboard.page)
 

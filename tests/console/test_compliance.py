@@ -6,10 +6,11 @@ import pytest
 from calls import outcome, until
 from config_recorder import compliance, put_rule
 from conftest import ONCE
-from ec2_lab import long_only
 from identities import allow, name, policy
 from people import PASSWORD
 from selenium.webdriver.common.by import By
+
+pytestmark = pytest.mark.uses("config", "s3")
 
 TIMEOUT_S = 60
 BUCKET = "AWS::S3::Bucket"
@@ -88,6 +89,7 @@ def test_a_timeline_shows_what_changed_and_who_changed_it(at, recorded, repaired
     assert json.loads(at.text("#record"))["eventName"] == "PutBucketVersioning"
 
 
+@pytest.mark.slow
 def test_a_page_names_the_permissions_that_its_missing_parts_need(at, recorded, repaired):
     bucket, rule = repaired
     sign_in(at, recorded, "config:DescribeComplianceByConfigRule", "config:GetResourceConfigHistory")
@@ -100,7 +102,7 @@ def test_a_page_names_the_permissions_that_its_missing_parts_need(at, recorded, 
     assert at.text(".causes").startswith("Event ") and len(at.rows(".changes")) == 1
 
 
-@long_only
+@pytest.mark.long
 def test_relationships_are_links_and_values_are_text(at, recorded):
     iam, user, group = recorded.client("iam"), name("user"), name("group")
     user_id = iam.create_user(UserName=user)["User"]["UserId"]
@@ -128,7 +130,7 @@ Resources:
 """
 
 
-@long_only
+@pytest.mark.long
 def test_rules_show_their_enforcement_pack_and_remediation(at, recorded):
     config, bucket = recorded.client("config"), name("unversioned")
     modes = [{"Mode": "DETECTIVE"}, {"Mode": "PROACTIVE"}]
@@ -160,7 +162,7 @@ def test_rules_show_their_enforcement_pack_and_remediation(at, recorded):
     assert row[:4] == [bucket, BUCKET, "NON_COMPLIANT", result["Annotation"]] and row[5].startswith("FAILED")
 
 
-@long_only
+@pytest.mark.long
 def test_long_lists_have_pages(at, recorded):
     s3, config, bucket = recorded.client("s3"), recorded.client("config"), name("tagged")
     s3.create_bucket(Bucket=bucket)

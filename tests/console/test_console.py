@@ -20,6 +20,8 @@ from root_users import ConsoleSession
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
+pytestmark = pytest.mark.uses("cloudtrail")
+
 
 @pytest.fixture
 def told(session):
@@ -165,6 +167,7 @@ def test_policies_ask_for_the_second_factor_of_who_is_signed_in(at, iam, person,
         iam.delete_user_policy(UserName=person, PolicyName="own")
 
 
+@pytest.mark.slow
 def test_who_may_not_enrol_is_told_what_to_ask_for(at, iam, person, account):
     iam.detach_user_policy(UserName=person, PolicyArn=ADMINISTRATOR)
     at.sign_in(account, person)
@@ -178,6 +181,7 @@ def test_who_may_not_enrol_is_told_what_to_ask_for(at, iam, person, account):
     assert "don't let you see this user" in at.text("main") and "iam:GetUser" in at.text("main")
 
 
+@pytest.mark.slow
 def test_what_is_of_nothing_or_cannot_be_looked_up_is_said_without_a_call(at, person, account, told):
     at.sign_in(account, person)
     for page in ("user", "user?name=", "user?name=%20", "role", "role?name=", "event", "event?id="):
@@ -201,6 +205,7 @@ def test_what_is_of_nothing_or_cannot_be_looked_up_is_said_without_a_call(at, pe
         assert told(person, event) == [], event
 
 
+@pytest.mark.slow
 def test_one_goes_on_with_the_page_that_was_asked_for(at, person, account):
     asked_for = f"events?by=Username&value={person}&from=2026-01-01"
     at.sign_in(account, person, "Wrong-horse-1", page=asked_for)
@@ -403,6 +408,7 @@ def test_the_root_user_signs_in_for_emergencies(at, account, operator, told):
     at.sign_out()
 
 
+@pytest.mark.slow
 def test_an_alias_names_the_account_and_everything_is_done_by_keyboard(at, iam, person):
     alias = name("alias")
     iam.create_account_alias(AccountAlias=alias)
@@ -441,6 +447,7 @@ def own_region():
     region.remove()
 
 
+@pytest.mark.slow
 def test_a_session_lasts_twelve_hours_on_every_node_and_through_a_restart(driver, own_region):
     endpoint = f"http://127.0.0.1:{FRONT + own_region.offset}"
     credentials = (own_region.root / own_region.name / "operator/credentials").read_text()

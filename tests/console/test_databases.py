@@ -6,6 +6,8 @@ from databases import create, delete, has_standby
 from own_region import wait_for
 from selenium.webdriver.common.by import By
 
+pytestmark = pytest.mark.uses("rds")
+
 
 @pytest.fixture
 def instance(session):

@@ -1,11 +1,14 @@
 """FIS's experiments in the console."""
 
+import pytest
 from conftest import ONCE
 from ec2_lab import poll
 from fis_lab import LONG_DURATION, experiments_of, target
 from identities import allow
 from selenium.common.exceptions import WebDriverException
 from selenium.webdriver.common.by import By
+
+pytestmark = pytest.mark.uses("fis")
 
 
 def test_an_experiment_is_shown_with_its_actions_targets_and_effect(at, session, person, account):

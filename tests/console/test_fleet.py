@@ -10,6 +10,8 @@ from people import ADMINISTRATOR, PASSWORD, name
 from selenium.common.exceptions import WebDriverException
 from ssm_lab import Fleet, Repository
 
+pytestmark = pytest.mark.uses("ec2", "inspector2", "ssm")
+
 CVE = "CVE-2026-0001"
 
 

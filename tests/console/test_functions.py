@@ -5,7 +5,6 @@ import types
 
 import pytest
 from calls import until
-from ec2_lab import long_only
 from ec2_volumes import temporary_account
 from events_lab import Capture, put_event, service_role
 from identities import allow, policy
@@ -14,6 +13,8 @@ from own_region import wait_for
 from people import PASSWORD, name
 from plots import Plot
 from sqs_lab import Queue
+
+pytestmark = pytest.mark.uses("eventbridge", "lambda", "scheduler", "sqs")
 
 CODE = """
     import time
@@ -97,7 +98,7 @@ def test_an_event_is_sent_and_its_rule_is_disabled(at, shop):
     assert "cron(0 3 * * ? *)" in at.text("#settings") and "checkout" in at.text(".target")
 
 
-@long_only
+@pytest.mark.long
 def test_a_slow_call_completes_and_the_charts_count_calls_and_events(at, shop):
     shop.rule.client.enable_rule(Name=shop.rule.name, EventBusName="shop")
     put_event(shop.rule.client, "<b>till</b>", {}, "shop")

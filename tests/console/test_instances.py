@@ -1,7 +1,10 @@
 """EC2 in the console: an instance with its volume, security group and console output."""
 
+import pytest
 from conftest import ONCE
 from ec2_lab import Lab, poll
+
+pytestmark = pytest.mark.uses("ec2")
 
 
 def test_an_instance_is_shown_and_stopped(at, session, person, account):

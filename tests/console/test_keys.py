@@ -6,6 +6,8 @@ import pytest
 from calls import until
 from conftest import ONCE
 
+pytestmark = pytest.mark.uses("cloudtrail", "secretsmanager", "ssm")
+
 
 @pytest.fixture
 def client(session):

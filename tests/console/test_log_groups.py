@@ -7,6 +7,8 @@ from own_region import wait_for
 from people import name
 from region_map import READ, leader_zones
 
+pytestmark = pytest.mark.uses("logs")
+
 
 @pytest.fixture
 def group(session):

@@ -10,11 +10,12 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from ec2_lab import long_only
 from identities import allow, name, policy
 from own_region import FRONT, OwnRegion, create, retried, wait_for
 from region_map import Load, MapPage, check_zone_loss, create_shop, has_rows, leader_zones, rows_since
 from selenium.webdriver.common.by import By
+
+pytestmark = pytest.mark.uses("cloudtrail", "cloudwatch", "dynamodb", "rds")
 
 ACCOUNT = "111122223333"
 CONTROL_NODES = [f"control-node-{zone}1" for zone in "abc"]
@@ -122,6 +123,7 @@ def test_a_zone_is_killed_by_its_button_under_load(own, shop, open_map):
     assert any(fault["label"] == f"kill {zone}" and fault["start"] < fault["end"] for fault in faults)
 
 
+@pytest.mark.slow
 def test_the_page_survives_kill_9_of_the_node_that_serves_it(own, open_map):
     page = open_map()
     before = page.until_healthy()
@@ -138,7 +140,7 @@ def test_the_page_survives_kill_9_of_the_node_that_serves_it(own, open_map):
     wait_for("both steps", lambda: has_rows(same_timeline(own, page), f"{node} stopped responding", f"{node} responds again"))
 
 
-@long_only
+@pytest.mark.long
 def test_the_map_and_restore_need_no_quorum(own, open_map):
     page = open_map()
     before = page.until_healthy()
@@ -159,7 +161,7 @@ def test_the_map_and_restore_need_no_quorum(own, open_map):
 
 
 @pytest.mark.parametrize(("button", "undo"), [("Pause", "resume"), ("Cut", "heal")])
-@long_only
+@pytest.mark.long
 def test_a_host_that_hangs_is_shown_and_restored(open_map, button, undo):
     page, host = open_map(), "kms-node-c1"
     before = page.until_healthy()
@@ -171,6 +173,7 @@ def test_a_host_that_hangs_is_shown_and_restored(open_map, button, undo):
     page.until("the steps", lambda state: has_rows(rows_since(state, before), *steps))
 
 
+@pytest.mark.slow
 def test_a_stall_looks_different_from_an_injected_fault(own, open_map):
     page, host = open_map(), "kms-node-c1"
     before = page.until_healthy()
@@ -275,7 +278,7 @@ def test_a_link_signs_in_once(own, open_map):
     assert not any(token.encode() in log.read_bytes() for log in own.root.rglob("*.log"))
 
 
-@long_only
+@pytest.mark.long
 def test_without_a_controller_the_page_says_so(own, open_map):
     page = open_map()
     page.until("buttons", lambda state: state["buttons"])
@@ -288,7 +291,7 @@ def test_without_a_controller_the_page_says_so(own, open_map):
     page.until("buttons", lambda state: state["buttons"])
 
 
-@long_only
+@pytest.mark.long
 def test_hundreds_of_tables_take_a_few_rows(own, open_map):
     dynamodb, tables = own.dynamodb(), [f"many-{n}" for n in range(300)]
     with concurrent.futures.ThreadPoolExecutor(4) as pool:

@@ -11,6 +11,8 @@ from ec2_lab import Lab
 from identities import name
 from region_map import MapPage
 
+pytestmark = pytest.mark.uses("cloudwatch", "ec2", "elasticloadbalancing")
+
 
 @pytest.fixture(scope="module")
 def site(session):
@@ -64,6 +66,7 @@ def test_a_load_balancer_shows_its_targets_requests_and_errors(site, driver):
     page.until("the errors' end", lambda state: "errors" not in state["summary"] and targets(state) == all_are("serving"))
 
 
+@pytest.mark.slow
 def test_an_alarm_that_only_scales_in_gets_no_banner(session, driver, account):
     cloudwatch, idle, busy = session.client("cloudwatch"), name("idle"), name("busy")
     policy = f"arn:aws:autoscaling:us-east-1:{account}:scalingPolicy:{'0' * 8}:autoScalingGroupName/web:policyName/scale"

@@ -10,6 +10,8 @@ from own_region import wait_for
 from plots import Plot
 from selenium.webdriver.common.by import By
 
+pytestmark = pytest.mark.uses("cloudwatch")
+
 
 @pytest.fixture
 def cloudwatch(session):

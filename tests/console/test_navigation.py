@@ -28,6 +28,7 @@ def test_every_section_marks_itself_and_fits_a_phone(phone, person, account):
         assert (marked, excess) == ([link], 0)
 
 
+@pytest.mark.slow
 def test_the_menu_works_by_keyboard(phone, person, account):
     phone.sign_in(account, person, page="roles")
     sections = phone.driver.find_element(By.ID, "sections")
@@ -38,6 +39,7 @@ def test_the_menu_works_by_keyboard(phone, person, account):
     assert not sections.is_displayed() and phone.driver.switch_to.active_element.text == "Menu"
 
 
+@pytest.mark.slow
 def test_a_wide_window_has_the_sections_beside_the_page(at, person, account):
     at.sign_in(account, person, page="roles")
     sections, main, menu = (at.driver.find_element(By.CSS_SELECTOR, one) for one in ("#sections", "main", ".menu"))

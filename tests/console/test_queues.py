@@ -8,6 +8,8 @@ from identities import allow, policy
 from own_region import wait_for
 from people import name
 
+pytestmark = pytest.mark.uses("sqs")
+
 BODY = "<b>Köln</b>\n  & more"
 
 

@@ -1,4 +1,4 @@
-"""The layout of the derived pages and of a stack's graph. tests/clients/test_console_resources.py tests their contents."""
+"""The layout of the derived pages and of a stack's graph. tests/clients/region/test_console_resources.py tests their contents."""
 
 import json
 
@@ -8,6 +8,8 @@ from derived.services import elbv2
 from identities import allow
 from own_region import wait_for
 from people import PASSWORD
+
+pytestmark = pytest.mark.uses("cloudformation", "ec2", "elasticloadbalancing")
 
 PREFIX = "AVeryLongLogicalIdAsTheCdkGeneratesThem"
 # What is wrong with a page at its present width.

@@ -7,6 +7,8 @@ from conftest import ONCE
 from identities import name
 from own_region import wait_for
 
+pytestmark = pytest.mark.uses("cloudformation", "s3", "sns", "ssm")
+
 
 @pytest.fixture
 def stacks(session):

@@ -4,6 +4,8 @@ import pytest
 from calls import chaos, make_table
 from conftest import ONCE
 
+pytestmark = pytest.mark.uses("dynamodb")
+
 
 @pytest.fixture
 def table(session):
@@ -54,6 +56,7 @@ def test_items_are_found_by_key_and_by_any_index(at, person, account, table):
     assert "ResourceNotFoundException" in at.notice
 
 
+@pytest.mark.slow
 def test_partitions_of_the_table_and_its_indexes_are_listed(at, person, account, table):
     chaos("split", table)
     at.sign_in(account, person, page=f"table?name={table}")
@@ -64,6 +67,7 @@ def test_partitions_of_the_table_and_its_indexes_are_listed(at, person, account,
     assert [row[:2] for row in at.rows("[aria-label='Partitions of index by-colour']")] == [["0", "00000000–ffffffff"]]
 
 
+@pytest.mark.slow
 def test_who_may_not_read_is_told(at, iam, person, account, table):
     denied = '{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "dynamodb:Scan", "Resource": "*"}]}'
     iam.put_user_policy(UserName=person, PolicyName="deny", PolicyDocument=denied)

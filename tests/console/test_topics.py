@@ -1,9 +1,12 @@
 """Topics in the console: who has subscribed, and what nobody took."""
 
+import pytest
 from conftest import ONCE
 from identities import name
 from own_region import wait_for
 from subscribers import Subscriber, subscribe
+
+pytestmark = pytest.mark.uses("sns")
 
 
 def test_a_topic_shows_what_its_subscribers_refused(at, session, person, account):
@@ -23,6 +26,7 @@ def test_a_topic_shows_what_its_subscribers_refused(at, session, person, account
         subscriber.server.shutdown()
 
 
+@pytest.mark.slow
 def test_an_encrypted_message_is_shown_only_while_its_key_can_be_used(at, session, person, account):
     sns, kms, topic, subscriber = session.client("sns", config=ONCE), session.client("kms"), name("t"), Subscriber()
     key = kms.create_key()["KeyMetadata"]["Arn"]

@@ -16,6 +16,8 @@ from own_region import FRONT, OwnRegion, wait_for
 from people import ADMINISTRATOR, PASSWORD, Browser
 from selenium.webdriver.common.by import By
 
+pytestmark = pytest.mark.uses("s3")
+
 LONG = "BREAKWATER_LONG" in os.environ
 LARGE_BYTES = (200 if LONG else 12) << 20
 
@@ -91,6 +93,7 @@ def test_files_are_uploaded_to_a_folder_and_downloaded(at, s3, bucket, person, a
     assert (downloads / "large.bin").read_bytes() == files["large.bin"]
 
 
+@pytest.mark.slow
 def test_an_object_is_replaced_only_on_request(at, s3, bucket, person, account, tmp_path):
     s3.put_object(Bucket=bucket, Key="a", Body=b"old")
     at.sign_in(account, person, page=f"bucket?name={bucket}")
@@ -166,7 +169,7 @@ def trail_region():
     region.remove()
 
 
-@pytest.mark.skipif(not LONG, reason="starts a region whose trails deliver at once")
+@pytest.mark.long("starts a region whose trails deliver at once")
 def test_transfers_are_data_events_of_the_visitor(driver, trail_region):
     endpoint = f"http://127.0.0.1:{FRONT + trail_region.offset}"
     lines = (trail_region.root / trail_region.name / "operator/credentials").read_text().splitlines()

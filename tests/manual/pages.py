@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 # Blocks in these languages contain no commands. A block in any other language but Python runs in the shell.
 NOT_COMMANDS = {"hcl", "ini", "js", "json", "rust", "sql", "text", "toml", "yaml"}
-# These pages install packages or providers, which the namespace would prevent. tests/clients/page_story.py runs them.
+# These pages install packages or providers, which the namespace would prevent. tests/clients/support/page_story.py runs them.
 RUN_ELSEWHERE = (
     "docs/guides/compliance.md",
     "docs/guides/patching.md",
@@ -27,6 +27,7 @@ BLOCK = re.compile(
     re.MULTILINE | re.DOTALL,
 )
 FIRST_RUN = re.compile(r"^<!-- first run: (\S+) -->$", re.MULTILINE)
+MARKER = re.compile(r"^<!-- test marker: (smoke|short|alone) -->$", re.MULTILINE)
 FILE_NAME = re.compile(r'(?:# |""")([\w-]+\.(?:json|py|sql|toml|yaml))\b')
 EXPECTATION = re.compile(r"# (prints|fails with) ([^;\n]+)")
 
@@ -54,6 +55,12 @@ class Command:
         before = r"(?<!\w)" if re.match(r"\w", self.expected) else ""
         after = r"(?!\w)" if re.search(r"\w$", self.expected) else ""
         return re.search(before + pattern + after, " ".join(output.split())) is not None
+
+
+def markers(page: str) -> list[str]:
+    """Returns the page's markers of pytest. A page is slow unless it says otherwise."""
+    named = MARKER.findall(page)
+    return [name for name in named if name != "short"] + ([] if {"smoke", "short"} & set(named) else ["slow"])
 
 
 def blocks(page: str) -> Iterator[Block]:

@@ -46,7 +46,9 @@ needs_namespaces = pytest.mark.skipif(not machine.can_unshare(), reason="this us
 
 
 @needs_namespaces
-@pytest.mark.parametrize("page", COMMANDS)
+@pytest.mark.parametrize("page", [
+    pytest.param(page, marks=[getattr(pytest.mark, name) for name in pages.markers(TEXTS[page])]) for page in COMMANDS
+])
 def test_the_commands_of_a_page_work_as_written(results, page):
     if failure := results[page].result():
         pytest.fail(failure, pytrace=False)
@@ -67,6 +69,7 @@ def test_a_wrong_page_is_detected(text, problem, tmp_path, monkeypatch):
     assert machine.run("page", list(pages.commands(f"```sh\n{text}\n```\n", LONG))).startswith(problem)
 
 
+@pytest.mark.smoke
 def test_few_blocks_are_left_out_and_each_has_a_reason():
     marked = [block for text in TEXTS.values() for block in pages.blocks(text) if block.marker]
     assert all(block.reason for block in marked)
@@ -75,6 +78,7 @@ def test_few_blocks_are_left_out_and_each_has_a_reason():
         assert len(re.findall(r"^ *```", text, re.MULTILINE)) == 2 * len(list(pages.blocks(text))), name
 
 
+@pytest.mark.smoke
 def test_the_readme_says_which_acknowledged_writes_can_be_lost():
     [paragraph] = [" ".join(text.split()) for text in TEXTS["README.md"].split("\n\n") if "acknowledged" in text]
     promise, _, exceptions = paragraph.partition("is lost")

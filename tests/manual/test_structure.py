@@ -6,7 +6,10 @@ import re
 import subprocess
 
 import pages
+import pytest
 from machine import REPOSITORY
+
+pytestmark = pytest.mark.smoke
 
 DOCS = REPOSITORY / "docs"
 INDEX = DOCS / "SUMMARY.md"
@@ -106,7 +109,7 @@ def test_what_a_marker_names_exists():
             assert block.marker != "tested by" or (REPOSITORY / block.reason).exists(), name(page)
         if first := pages.FIRST_RUN.search(text):
             assert (page.parent / first[1]).resolve() in {file for file, _ in links(page)}, name(page)
-    run_by_stories = {text.strip('"') for _, text in search(r'"docs/[^"]+\.md"', "tests/clients/test_*_story.py")}
+    run_by_stories = {text.strip('"') for _, text in search(r'"docs/[^"]+\.md"', "tests/clients/*/test_*_story.py")}
     assert set(pages.RUN_ELSEWHERE) <= run_by_stories
 
 

@@ -7,7 +7,6 @@ import re
 import shutil
 import socket
 import subprocess
-import sys
 import time
 import tomllib
 import urllib.error
@@ -17,8 +16,6 @@ import urllib.request
 import boto3
 import pytest
 from botocore.config import Config
-
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients"))
 
 SHIPPED = pathlib.Path(__file__).parents[2] / "scripts/observability"
 REGION = pathlib.Path(os.environ["BREAKWATER_ROOT"]) / os.environ.get("BREAKWATER_NAME", "breakwater")

@@ -11,7 +11,6 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from breakwater import ApiError, BreakwaterError
 
-long_only = pytest.mark.skipif(not os.environ.get("BREAKWATER_LONG"), reason="only with --long")
 ONE_ATTEMPT = Config(retries={"total_max_attempts": 1})
 TEMPLATE = """# Größe
 Parameters:
@@ -124,7 +123,7 @@ def test_an_endpoint_and_a_key_select_a_region(region, pytester, monkeypatch):
     assert "Signature" in result.stdout.str() and "wrong-secret" not in result.stdout.str()
 
 
-@long_only
+@pytest.mark.long
 @pytest.mark.parametrize("action", "kill pause cut isolate stop kill_agent fill_disk wipe replace slow".split())
 def test_each_fault_of_a_host_is_applied_and_undone(region, faults, action):
     with getattr(faults, action)("dynamo-node-b1", *([50] if action == "slow" else [])):
@@ -132,7 +131,7 @@ def test_each_fault_of_a_host_is_applied_and_undone(region, faults, action):
     assert all(host.ready and not host.faults for host in region.hosts())
 
 
-@long_only
+@pytest.mark.long
 @pytest.mark.parametrize("action", ["kill_node", "restart"])
 def test_a_fault_that_ends_by_itself_replaces_the_process(region, account, faults, action):
     def pid():
@@ -144,7 +143,7 @@ def test_a_fault_that_ends_by_itself_replaces_the_process(region, account, fault
     assert pid() not in (before, None)
 
 
-@long_only
+@pytest.mark.long
 def test_the_faults_of_a_table(region, account, faults):
     dynamodb = create_table(account)
     dynamodb.put_item(TableName="items", Item={"id": {"S": "a"}})
@@ -161,7 +160,7 @@ def test_the_faults_of_a_table(region, account, faults):
     assert dynamodb.scan(TableName="items", ConsistentRead=True)["Count"] == 1
 
 
-@long_only
+@pytest.mark.long
 def test_a_fault_of_every_control_node_ends_after_its_time(region, account, faults):
     dynamodb = create_table(account)
     dynamodb.put_item(TableName="items", Item={"id": {"S": "a"}})

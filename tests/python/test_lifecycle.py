@@ -77,10 +77,9 @@ def test_two_workers_run_the_guide_and_a_failure_shows_the_timeline(pytester, mo
     assert not (pytester.path / ".aws").exists()
 
 
-LONG = pytest.mark.skipif(not os.environ.get("BREAKWATER_LONG"), reason="only with --long")
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=LONG)])
+@pytest.mark.parametrize("number", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
 def test_the_region_is_removed_after_a_signal(pytester, number):
     pytester.makeconftest(CONFTEST)
     pytester.makepyfile("""
@@ -104,7 +103,7 @@ def test_the_region_is_removed_after_a_signal(pytester, number):
     wait_for(lambda: processes_in(folder), "".__eq__)
 
 
-@LONG
+@pytest.mark.long
 def test_the_region_is_removed_if_pytest_is_killed_during_an_init_hook(pytester):
     hook = f'cd "{pytester.path}"\necho "$$ $BREAKWATER_ROOT" >part\nmv part hooked\nexec sleep 600\n'
     (pytester.mkdir("hooks") / "wait.sh").write_text(hook)

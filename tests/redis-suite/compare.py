@@ -2,7 +2,7 @@
 
 The suite prepares its tests with commands that ElastiCache withholds from clients, such as CONFIG and ACL SETUSER. So its client
 is made to send them under the names that the cache-node uses, and the cache's default user is given all rights. Everything
-goes through the cache's endpoint. That clients lack these commands is tested in tests/clients/test_caches.py.
+goes through the cache's endpoint. That clients lack these commands is tested in tests/clients/elasticache/test_caches.py.
 """
 
 import contextlib

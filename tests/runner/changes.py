@@ -1,14 +1,26 @@
-"""Finds the packages and end-to-end tests that changed files can affect. What it can't attribute affects everything."""
+"""Finds the packages and end-to-end tests that changed files can affect. What it can't attribute affects everything.
+
+A package says in `[package.metadata.tests]` of its manifest what it belongs to:
+
+- `service`: its service, and that of the packages in its folder. IAM, STS and KMS have none, because every test needs them;
+- `built-on`: the services that this one calls. Dependencies between packages needn't be listed;
+- `cli-commands`: the aws CLI's names of the service, if they differ from its own;
+- `assembles`: it only puts other packages together, so being recompiled changes nothing else in it.
+"""
 
 import functools
 import json
 import os
 import subprocess
 from dataclasses import dataclass, field
+from typing import Any
 
 import catalog
 import sources
-from catalog import ROOT, SERVICES
+from catalog import ROOT
+
+# The commits of so long before the newest one count as the latest.
+LATEST_S = 6 * 60 * 60
 
 
 @dataclass(frozen=True)
@@ -17,6 +29,7 @@ class Package:
     # These are folders, as are the keys of `workspace`.
     dependencies: set[str]
     test_dependencies: set[str]
+    metadata: dict[str, Any]
 
 
 @dataclass
@@ -39,6 +52,12 @@ def changed_files(commit: str) -> list[str]:
     return sorted(set(filter(None, (tracked + untracked).split("\0"))))
 
 
+def latest_files() -> list[str]:
+    newest = int(output("git", "log", "-1", "--format=%ct"))
+    names = output("git", "log", f"--since=@{newest - LATEST_S}", "--format=", "--name-only", "-z")
+    return sorted(set(filter(None, names.split("\0"))))
+
+
 @functools.cache
 def workspace() -> dict[str, Package]:
     packages = {}
@@ -46,7 +65,8 @@ def workspace() -> dict[str, Package]:
         local = [(os.path.relpath(one["path"], ROOT), one["kind"]) for one in package["dependencies"] if "path" in one]
         folder = os.path.relpath(os.path.dirname(package["manifest_path"]), ROOT)
         packages[folder] = Package(
-            package["name"], {path for path, kind in local if kind != "dev"}, {path for path, kind in local if kind == "dev"})
+            package["name"], {path for path, kind in local if kind != "dev"}, {path for path, kind in local if kind == "dev"},
+            (package["metadata"] or {}).get("tests", {}))
     return packages
 
 
@@ -54,11 +74,19 @@ def is_in(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder}/")
 
 
+@functools.cache
 def service_of(path: str) -> str | None:
-    for name, service in SERVICES.items():
-        if any(is_in(path, folder) for folder in (f"cluster/services/{name}", *service.folders.split())):
-            return name
-    return None
+    owners = (package.metadata.get("service") for folder, package in workspace().items() if is_in(path, folder))
+    return next(filter(None, owners), None)
+
+
+def services(key: str) -> dict[str, set[str]]:
+    """Returns a list of the metadata, for each service."""
+    found: dict[str, set[str]] = {}
+    for package in workspace().values():
+        if name := package.metadata.get("service"):
+            found.setdefault(name, set()).update(package.metadata.get(key, []))
+    return found
 
 
 def with_dependents(start: set[str], dependencies: dict[str, set[str]]) -> set[str]:
@@ -69,11 +97,24 @@ def with_dependents(start: set[str], dependencies: dict[str, set[str]]) -> set[s
 
 
 @functools.cache
-def all_tests() -> set[str]:
-    parts = set(catalog.PARTS) - {*catalog.CHECKS, "units", "share"}
-    return {test for part in parts for test in catalog.tests_of(part)}
+def all_tests() -> dict[str, set[str]]:
+    """Returns the services that each end-to-end test uses."""
+    by_command = {command: name for name, commands in services("cli-commands").items() for command in commands or {name}}
+    found: dict[str, set[str]] = {}
+    for part in catalog.END_TO_END:
+        for test in catalog.tests_of(part):
+            names = catalog.services_of(part, test)
+            found[test] = {by_command.get(name, name) for name in names} if part == "manual" else names
+    return found
 
 
+def users_of(changed: set[str]) -> set[str]:
+    """Returns the tests that use these services, or others that are built on them."""
+    affected = with_dependents(changed, services("built-on")) | {catalog.ALL}
+    return {test for test, used in all_tests().items() if used & affected}
+
+
+@functools.cache
 def package_of(file: str) -> str | None:
     return max((folder for folder in workspace() if is_in(file, folder)), default=None)
 
@@ -83,28 +124,37 @@ def add_service_code(impact: Impact, file: str) -> bool:
     if not (changed := package_of(file)):
         return False
     folders = with_dependents({changed}, {folder: package.dependencies for folder, package in workspace().items()})
-    owners = {service_of(folder) or "" for folder in folders if folder not in catalog.ASSEMBLING_FOLDERS}
+    owners = {service_of(folder) or "" for folder in folders if not workspace()[folder].metadata.get("assembles")}
     if "" in owners:
         return False
     impact.packages |= {one.name for folder, one in workspace().items() if folder in folders or one.test_dependencies & folders}
-    impact.services |= with_dependents(owners, {name: set(service.built_on.split()) for name, service in SERVICES.items()})
+    impact.services |= with_dependents(owners, services("built-on"))
     return True
+
+
+@functools.cache
+def rust_files() -> list[str]:
+    return [file for file in output("git", "ls-files", "*.rs").splitlines() if (ROOT / file).exists()]
 
 
 def add_test_source(impact: Impact, file: str) -> bool:
     """Returns False if no test is known to use the file."""
-    users = {test for test in all_tests() if file in sources.files_of(test) | sources.files_of(sources.conftest_of(test) or test)}
+    users = {test for test in all_tests() if any(file in sources.files_of(one) for one in (test, sources.conftest_of(test)))}
     if is_in(file, "tests/manual"):
         users.update(catalog.pages())
-    if file == "tests/coverage.md" or is_in(file, "tests/clients/derived"):
-        users.add(catalog.client_file("derived_permissions"))
+    if file == "tests/coverage.md" or is_in(file, "tests/clients/support/derived"):
+        users.add("tests/clients/iam/permissions/test_derived_permissions.py")
     if file == "tests/coverage.md":
-        users.add(catalog.client_file("iam"))
+        users.add("tests/clients/iam/test_iam.py")
     impact.tests |= users
-    if not file.endswith(".py"):
+    if file.endswith(".rs"):
+        # Any test can depend on it, unless it is a program of the tests.
+        if not (folder := package_of(file)) or not is_in(folder, "tests"):
+            return False
+        impact.packages.add(workspace()[folder].name)
+    elif not file.endswith(".py"):
         # Some unit tests compare the manual or the coverage table with the code.
-        readers = [code for code in output("git", "ls-files", "*.rs").splitlines() if (ROOT / code).exists()]
-        folders = {package_of(code) for code in readers if f'{file}"' in sources.read(code)}
+        folders = {package_of(code) for code in rust_files() if f'{file}"' in catalog.read(code)}
         impact.packages |= {workspace()[folder].name for folder in folders if folder}
     return bool(users) or is_in(file, "docs") or is_in(file, "tests/bench")
 
@@ -113,9 +163,7 @@ def impact_of(files: list[str]) -> Impact:
     impact = Impact()
     for file in files:
         if not (add_service_code(impact, file) if service_of(file) else add_test_source(impact, file)):
-            return Impact(shared_file=file)
+            impact.shared_file = impact.shared_file or file
     if impact.services:
-        words = [word for name in impact.services for word in SERVICES[name].words.split()]
-        impact.tests |= {test for test in all_tests() if any(sources.mentions(test, word) for word in words)}
-        impact.tests.update(catalog.ALWAYS_AFFECTED)
+        impact.tests |= users_of(impact.services)
     return impact

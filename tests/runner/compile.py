@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 
-from execution import signal_tree
+from supervise import signal_tree
 
 
 def main() -> int:

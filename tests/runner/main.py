@@ -1,6 +1,7 @@
 """The program behind scripts/test, whose header describes the options. It uses only Python's standard library."""
 
 import argparse
+import math
 import os
 import pathlib
 import re
@@ -21,10 +22,8 @@ from plan import Job, Plan
 RETRIES_MAX = 8
 # The longest test of a share, test_runbook_story.py, prints nothing for 11 minutes on a slow machine.
 SILENCE_S_MAX = 25 * 60
-NEEDS_INSTANCES = re.compile(
-    r"ec2|wordpress|fis|ssm|inspector|runbook|beanstalk|balancer|groups|stack|config|compliance|lambda|tests/clients$")
-NEEDS_RUNTIMES = re.compile(r"lambda|function|test_events|stack|permissions|javascript|tests/clients$")
-NEEDS_ENGINES = re.compile(r"rds|mysql|database|terraform|tests/clients$")
+# Of a budget, so much is left for stopping the jobs that overrun.
+CLEANUP_S = 60
 
 
 def regular_expression(text: str) -> re.Pattern[str]:
@@ -41,51 +40,77 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--share", type=int, choices=range(1, catalog.SHARES + 1), metavar="N")
     parser.add_argument("--match", type=regular_expression, metavar="REGEX")
     parser.add_argument("--docker", action=argparse.BooleanOptionalAction)
-    for flag in "--long", "--list", "--dry-run":
+    parser.add_argument("--budget", type=int, default=math.inf, metavar="MINUTES")
+    for flag in "--all", "--rest", "--long", "--list", "--dry-run":
         parser.add_argument(flag, action="store_true")
     options = parser.parse_intermixed_args()
-    if options.since is not None and options.parts:
-        parser.error("--since selects the parts itself")
+    if bool(options.parts) + (options.since is not None) + options.all + options.rest > 1:
+        parser.error("give only one of PART, --since, --all and --rest")
+    if options.rest and options.long:
+        parser.error("--rest is a part of --all, and not of --long")
     return options
 
 
-def share_of_commit() -> int:
+def commit_number() -> int:
+    """It selects the share and the rotation."""
     try:
-        return int(changes.output("git", "rev-parse", "HEAD"), 16) % catalog.SHARES + 1
+        return int(changes.output("git", "rev-parse", "HEAD"), 16)
     except (OSError, subprocess.CalledProcessError):
         # The sources aren't a repository.
-        return 1
+        return 0
+
+
+def is_smoke_run(options: argparse.Namespace) -> bool:
+    """--share and --docker are about jobs of --all, so they imply it."""
+    selections = options.parts, options.all, options.rest, options.long, options.share, options.docker
+    return not any(selections) and options.since is None
 
 
 def choose(options: argparse.Namespace) -> Plan:
-    share = options.share or share_of_commit()
+    if is_smoke_run(options):
+        return plan.smoke()
+    rotation, share = divmod(commit_number(), catalog.SHARES)
+    share = options.share or share + 1
     parts = plan.default_parts(options.long, options.docker is not False)
     if options.parts:
         return plan.named(options.parts, options.long, share)
     if options.since is not None:
         return plan.affected(parts, options.long, share, changes.changed_files(options.since))
-    if is_default_run(options):
-        return plan.default_run(parts, share)
+    if options.rest:
+        return plan.rest(parts, share, rotation, changes.latest_files())
     return plan.everything(parts, options.long, share, [])
+
+
+def downloads(jobs: list[Job], is_long: bool) -> list[Job]:
+    """What takes minutes the first time, which no test should wait for."""
+
+    def users_of(service: str) -> list[Job]:
+        return [job for job in jobs if not changes.users_of({service}).isdisjoint(job.tests)]
+
+    needed = []
+    if users_of("ec2"):
+        beanstalk = users_of("elasticbeanstalk")
+        platforms = ["python"] * bool(beanstalk) + ["nodejs"] * any(is_long or job.is_long for job in beanstalk)
+        needed.append(Job("build images of instances", "instance-images", tuple(platforms)))
+    # Smoke tests use the system's engines and Python.
+    if any(job.markers != "smoke" for job in users_of("rds")):
+        needed.append(Job("download database engines", "database-engines"))
+    if any(job.markers != "smoke" for job in users_of("lambda")):
+        needed.append(Job("install runtimes of functions", "function-runtimes"))
+    return needed
 
 
 def prepare(runner: Runner, chosen: Plan, is_long: bool) -> None:
     """Checks, installs and compiles. Tests start afterwards, so that the compiler doesn't starve their regions."""
     checks = [job for job in chosen.jobs if job.step in catalog.CHECKS]
-    end_to_end = [job for job in chosen.jobs if job not in checks and job.step != "units"]
-    programs, set_up, images = [], [], []
-    if end_to_end:
-        programs.append(Job("compile programs", "programs"))
-        set_up.append(Job("install packages", "set-up", tuple(job.step for job in end_to_end)))
-    if any(NEEDS_INSTANCES.search(argument) for job in end_to_end for argument in job.arguments):
-        needs_nodejs = is_long or any(job.is_long and "beanstalk" in job.name for job in end_to_end)
-        images.append(Job("build images of instances", "instance-images", ("python", "nodejs") if needs_nodejs else ("python",)))
-    if any(NEEDS_ENGINES.search(word) for job in end_to_end for word in (job.step, *job.arguments)):
-        images.append(Job("download database engines", "database-engines"))
-    if any(NEEDS_RUNTIMES.search(word) for job in end_to_end for word in (job.step, *job.arguments)):
-        images.append(Job("install runtimes of functions", "function-runtimes"))
+    end_to_end = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, "units", "benchmarks")]
+    steps = sorted({job.step for job in end_to_end} | {"all" for job in end_to_end if job.markers != "smoke"})
+    programs = [Job("compile programs", "programs", tuple(steps))] if steps else []
+    set_up = [Job("install packages", "set-up", tuple(steps))] if steps else []
     runner.run_until_failure(programs, checks + set_up)
-    runner.run_until_failure([Job("clippy, and compile tests", "clippy", chosen.packages)] if chosen.packages else [], images)
+    test_programs = [Job("clippy, and compile tests", "clippy", chosen.packages)] if chosen.packages else []
+    test_programs += [job for job in chosen.jobs if job.step == "benchmarks"]
+    runner.run_until_failure(test_programs, downloads(end_to_end, is_long))
 
 
 def retry(runner: Runner, deferred: pathlib.Path) -> list[str]:
@@ -100,15 +125,11 @@ def retry(runner: Runner, deferred: pathlib.Path) -> list[str]:
     notes = []
     for test in tests:
         # Without BREAKWATER_LONG, such a test would be skipped and seem to pass.
-        is_long = plan.long_file_job(test.partition("::")[0]).is_long
-        if runner.run(Job(f"retry of {test}", "without-retries", (test,), is_long), lanes()[0]):
+        is_long = catalog.is_long(test.partition("::")[0])
+        if runner.run(Job(f"retry of {test}", "without-retries", (test,), is_long=is_long), lanes()[0]):
             notes.append(f"Failed once and passed alone; make it independent of the host's speed: {test}")
             notes += [f"    {reason}" for reason in report.reasons(runner.results, test)]
     return notes
-
-
-def is_default_run(options: argparse.Namespace) -> bool:
-    return not (options.parts or options.long or options.share) and options.since is None
 
 
 def execute(chosen: Plan, options: argparse.Namespace) -> int:
@@ -119,17 +140,23 @@ def execute(chosen: Plan, options: argparse.Namespace) -> int:
     os.environ["BREAKWATER_RETRIES"] = str(logs / "deferred")
     if options.long:
         os.environ["BREAKWATER_LONG"] = "1"
-    runner = Runner(logs, may_skip=options.docker is None)
-    for number in signal.SIGINT, signal.SIGTERM:
+    runner = Runner(logs, logs.with_name("durations.json"), may_skip=options.docker is None)
+    runner.deadline = runner.started + options.budget * 60 - CLEANUP_S
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, runner.interrupt)
     print(f"Logs are in {logs}.")
 
     prepare(runner, chosen, options.long)
-    if is_default_run(options):
+    if not (options.long or options.parts):
         runner.silence_s_max = SILENCE_S_MAX
-    tests = sorted((job for job in chosen.jobs if job.step not in catalog.CHECKS), key=plan.start_order)
-    runner.run_all([job for job in tests if not plan.runs_alone(job, options.long)], lanes())
-    runner.run_all([job for job in tests if plan.runs_alone(job, options.long)], lanes()[:1])
+    tests = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, "benchmarks")]
+    if not options.rest:
+        # The longest jobs start first, so that no lane is busy long after the others.
+        tests.sort(key=lambda job: (job.is_alone, -runner.estimate_s(job)))
+    runner.run_all(tests, lanes())
+    runner.save_durations()
+    # A failure isn't left undecided for lack of time.
+    runner.deadline = math.inf
     notes = retry(runner, logs / "deferred")
     if runner.stopping.is_set() and not runner.has_failed():
         print("Interrupted.")
@@ -148,6 +175,8 @@ def main() -> int:
     except plan.UnknownPart as error:
         print(f"no part {error}: scripts/test --list prints them", file=sys.stderr)
         return 2
+    except KeyboardInterrupt:
+        return 130
     except subprocess.CalledProcessError:
         # git or cargo has printed the reason.
         return 2
@@ -158,8 +187,8 @@ def main() -> int:
         print(note)
     if options.dry_run:
         for job in chosen.jobs:
-            slow = [f"(without {len(job.deselected)} slow tests)"] if job.deselected else []
-            print(f"{job.name:24}", *map(plan.short_name, job.arguments), *slow)
+            markers = [f"({job.markers})"] if job.markers else []
+            print(f"{job.name:24}", *map(plan.short_name, job.tests if job.step == "manual" else job.arguments), *markers)
     return execute(chosen, options) if chosen.jobs and not options.dry_run else 0
 
 

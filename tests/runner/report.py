@@ -46,7 +46,7 @@ def summary(results: list[Result], notes: list[str], seconds: float) -> str:
     lines += [f"{duration(result.seconds):>7}  {result.outcome:8}{result.name}" for result in results]
     lines += ["", *notes]
     if omitted := ", ".join(result.name for result in results if result.outcome == "omitted"):
-        lines.append(f"Not run for lack of time: {omitted}. Run them with scripts/test share.")
+        lines.append(f"Left out for lack of time: {omitted}. `scripts/test --all --match REGEX` runs them.")
     failed = [result for result in results if result.outcome == "failed"]
     for result in failed:
         lines += ["", f"== failed: {result.name} ({result.log})", *failures(result.log.read_text(errors="replace"))]
@@ -54,4 +54,4 @@ def summary(results: list[Result], notes: list[str], seconds: float) -> str:
         return "\n".join([*lines, "", f"Failed: {', '.join(result.name for result in failed)}. ({seconds:.0f} s)"])
     skipped = ", ".join(result.name for result in results if result.outcome == "skipped")
     exception = f" Skipped without Docker or root's rights: {skipped}." if skipped else ""
-    return "\n".join([*lines, f"All tests passed.{exception} ({seconds:.0f} s)"])
+    return "\n".join([*lines, f"All tests{' that ran' if omitted else ''} passed.{exception} ({seconds:.0f} s)"])

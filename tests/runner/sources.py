@@ -1,34 +1,38 @@
-"""What an end-to-end test consists of: its file, the modules that it imports, its fixtures, and the files that it names."""
+"""What an end-to-end test consists of: its file, the modules that it imports, and the files that it names."""
 
-import ast
 import functools
 import pathlib
 import re
+import subprocess
 
-from catalog import ROOT, paths
+from catalog import ROOT, read
 
-IMPORT_FOLDERS = ("tests/clients", "tests/manual")
+IMPORT_FOLDERS = ("tests/clients/support", "tests/manual")
+# The folders of tests/clients that hold an application of a client.
+APPLICATIONS = ("cdk", "chalice", "sam")
 # What a folder's script adds to PYTHONPATH besides.
 MORE_IMPORT_FOLDERS = {"tests/docker": ("tests/console",)}
 
 
 @functools.cache
-def read(file: str) -> str:
-    return (ROOT / file).read_text(errors="replace")
+def all_files() -> set[str]:
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "tests", "docs", "scripts"]
+    found = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.split("\0")
+    return {file for file in found if (ROOT / file).is_file() and not file.endswith(("-lock.json", ".xz"))}
 
 
 @functools.cache
-def syntax(file: str) -> ast.Module:
-    try:
-        return ast.parse(read(file))
-    except SyntaxError:
-        # The lints or the test itself report it.
-        return ast.parse("")
+def folders() -> dict[str, list[str]]:
+    """Returns the files in each folder, at any depth."""
+    found: dict[str, list[str]] = {}
+    for file in all_files():
+        for folder in pathlib.PurePath(file).parents:
+            found.setdefault(str(folder), []).append(file)
+    return found
 
 
-@functools.cache
 def files_in(folder: str) -> list[str]:
-    return [file for file in paths(f"{folder}/**/*") if not re.search(r"node_modules|__pycache__|-lock\.json$|\.xz$", file)]
+    return folders().get(folder, [])
 
 
 @functools.cache
@@ -40,17 +44,16 @@ def references(file: str) -> set[str]:
         return found | {script for script in scripts if (ROOT / script).is_file()}
     folder = str(pathlib.PurePath(file).parent)
     modules = []
-    for node in ast.walk(syntax(file)):
-        if isinstance(node, ast.Import):
-            modules += [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom):
-            modules += [node.module or "", *(f"{node.module}.{alias.name}" for alias in node.names)]
+    for module, names in re.findall(r"^ *(?:from|import) ([\w.]+)(?: import (.*))?", read(file), re.MULTILINE):
+        modules += [module, *(f"{module}.{name}" for name in re.findall(r"\w+", names))]
     bases = (folder, *IMPORT_FOLDERS, *MORE_IMPORT_FOLDERS.get(folder, ()))
     found |= {f"{base}/{module.replace('.', '/')}.py" for module in modules for base in bases}
     found |= set(re.findall(r'"(docs/[\w/-]+\.md)"', read(file)))
-    for name in set(re.findall(r'"(\w{1,40})"', read(file))):
+    for name in set(re.findall(r'"(?:tests/clients/)?(\w{1,40})["/]', read(file))):
         found.update(files_in(f"{folder}/{name}"))
-    return {path for path in found if (ROOT / path).is_file()}
+        if folder.startswith("tests/clients") and name in APPLICATIONS:
+            found.update(files_in(f"tests/clients/{name}"))
+    return found & all_files()
 
 
 @functools.cache
@@ -65,38 +68,8 @@ def files_of(test: str) -> set[str]:
     return found
 
 
-def conftest_of(test: str) -> str | None:
-    conftest = str(pathlib.PurePath(test).with_name("conftest.py"))
-    return conftest if test.endswith(".py") and (ROOT / conftest).is_file() else None
-
-
-def fixture_text(test: str) -> str:
-    """The source of the shared fixtures that a test uses, and of the modules that they take names from."""
-    if not (conftest := conftest_of(test)):
-        return ""
-    definitions = {}
-    for node in syntax(conftest).body:
-        if isinstance(node, ast.FunctionDef):
-            definitions[node.name] = ast.get_source_segment(read(conftest), node) or ""
-        elif isinstance(node, ast.ImportFrom):
-            modules = [file for file in references(conftest) if file.endswith(f"/{node.module}.py")]
-            definitions |= {alias.name: "\n".join(map(read, modules)) for alias in node.names if modules}
-    text = ""
-    names = {node.arg for node in ast.walk(syntax(test)) if isinstance(node, ast.arg)}
-    while used := names & definitions.keys():
-        sources = [definitions.pop(name) for name in used]
-        text += "\n".join(["", *sources])
-        names = {name for source in sources if source.startswith("def ") for name in re.findall(r"\w+", source)}
-    return text
-
-
 @functools.cache
-def text_of(test: str) -> str:
-    text = "\n".join([test, fixture_text(test), *map(read, files_of(test))]).lower()
-    # That is the aws CLI's file, and not AWS Config.
-    return text.replace('/ "config"', "")
-
-
-def mentions(test: str, word: str) -> bool:
-    """An underscore separates words too, as in `aws_fis_experiment_template`."""
-    return word in text_of(test) and bool(re.search(rf"(?<![a-z0-9]){re.escape(word)}(?![a-z0-9])", text_of(test)))
+def conftest_of(test: str) -> str:
+    """Returns the test itself if it has none."""
+    conftests = (str(folder / "conftest.py") for folder in pathlib.PurePath(test).parents if test.endswith(".py"))
+    return next((conftest for conftest in conftests if (ROOT / conftest).is_file()), test)

@@ -2,9 +2,12 @@
 
 import itertools
 import os
+import pathlib
 import signal
 import subprocess
+import sys
 import threading
+import time
 
 import execution
 import main
@@ -20,11 +23,20 @@ def runner(tmp_path, monkeypatch):
     step.write_text(f'#!/bin/sh\ncd "{tmp_path}"\neval "$2"\n')
     step.chmod(0o755)
     monkeypatch.setattr(execution, "STEP", step)
-    return execution.Runner(tmp_path, may_skip=True)
+    return execution.Runner(tmp_path, tmp_path / "durations.json", may_skip=True)
 
 
-def job(name, command):
-    return Job(name, name, (command,))
+def job(name, command, **more):
+    return Job(name, name, (command,), **more)
+
+
+def expecting(runner, seconds, expected):
+    runner.durations[execution.key_of(expected)] = seconds
+    return expected
+
+
+def is_running(file):
+    return pathlib.Path("/proc", file.read_text().strip()).exists()
 
 
 def outcomes(runner):
@@ -41,10 +53,64 @@ def test_jobs_go_on_after_a_failure_and_the_summary_names_each_one(runner):
 
 
 def test_a_job_whose_turn_comes_too_late_is_named_and_not_run(runner):
-    runner.started -= 100
-    runner.run_all([Job("late", "late", ("exit 1",), start_s_max=50), Job("timely", "timely", ("true",), start_s_max=5000)], [{}])
+    runner.deadline = time.monotonic() + 1000
+    runner.run_all([expecting(runner, 1001, job("late", "exit 1")), job("timely", "true")], [{}])
     assert outcomes(runner) == {"late": "omitted", "timely": "passed"}
-    assert "Not run for lack of time: late." in report.summary(runner.results, [], 0)
+    assert "Left out for lack of time: late." in report.summary(runner.results, [], 0)
+
+
+def test_a_job_that_runs_alone_keeps_its_time_from_later_jobs(runner):
+    runner.deadline = time.monotonic() + 1000
+    jobs = [job("earlier", "true"), job("alone", "true", is_alone=True), job("later", "true"), job("short", "true")]
+    runner.run_all([*jobs[:3], expecting(runner, 10, jobs[3])], [{}])
+    assert [result.name for result in runner.results if result.outcome == "passed"] == ["earlier", "short", "alone"]
+
+
+@pytest.mark.parametrize(("progress", "outcome"), [("..s.", "omitted"), ("..F.", "failed")])
+def test_a_job_that_overruns_the_budget_is_stopped_and_hides_no_failure(runner, progress, outcome):
+    runner.deadline = time.monotonic() + 3
+    runner.run_all([expecting(runner, 0, job("long", f"printf {progress}; exec sleep 600"))], [{}])
+    assert outcomes(runner) == {"long": outcome}
+
+
+def test_without_time_for_a_preparation_every_test_is_left_out(runner):
+    runner.deadline = time.monotonic() + 100
+    runner.run_until_failure([job("download", "true")])
+    runner.run_all([expecting(runner, 1, job("test", "true"))], [{}])
+    assert outcomes(runner) == {"download": "omitted", "test": "omitted"}
+
+
+def test_the_next_run_knows_how_long_a_job_took(runner, tmp_path):
+    runner.run_all([job("quick", "true"), job("failing", "false")], [{}])
+    runner.save_durations()
+    later = execution.Runner(tmp_path, runner.durations_file, may_skip=True)
+    assert later.estimate_s(job("quick", "true")) < later.estimate_s(job("failing", "false")) == execution.ESTIMATE_S
+
+
+def test_no_process_outlives_its_job(runner, tmp_path, monkeypatch):
+    monkeypatch.setenv("BREAKWATER_CLEANUP_TIMEOUT", "0.5")
+    detached = "setsid -f sh -c \"trap '' TERM; echo \\$\\$ >pid; exec sleep 600\"; until [ -s pid ]; do sleep 0.1; done"
+    runner.run_all([job("leaking", detached)], [{}])
+    assert outcomes(runner) == {"leaking": "passed"} and not is_running(tmp_path / "pid")
+
+
+@pytest.mark.parametrize("send", [os.kill, os.killpg])
+def test_an_interrupted_run_prints_no_traceback_and_leaves_no_process(tmp_path, send):
+    step = tmp_path / "step"
+    sleeper = f"import time; open('{tmp_path}/began', 'w').close(); time.sleep(600)"
+    step.write_text(f"#!/bin/sh\nsetsid sleep 600 &\necho $! >{tmp_path}/pid\nexec {sys.executable} -c \"{sleeper}\"\n")
+    step.chmod(0o755)
+    os.mkfifo(tmp_path / "began")
+    program = f"import execution, main; execution.STEP = '{step}'; exit(main.main())"
+    with subprocess.Popen(
+        [sys.executable, "-c", program, "format"], cwd=pathlib.Path(__file__).parent, start_new_session=True, text=True,
+        env=os.environ | {"CARGO_TARGET_DIR": str(tmp_path)}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+    ) as run:
+        subprocess.run(["cat", tmp_path / "began"], check=True, timeout=60)
+        send(run.pid, signal.SIGINT)
+        output = run.communicate(timeout=60)[0]
+    assert (run.returncode, output.splitlines()[-1]) == (130, "Interrupted.") and "Traceback" not in output
+    assert not is_running(tmp_path / "pid")
 
 
 @pytest.mark.parametrize(("idle_ticks", "lane"), [(0, "1"), (100, "2")])
@@ -59,7 +125,7 @@ def test_a_further_lane_is_used_only_while_processors_are_idle(runner, tmp_path,
 
 
 def test_a_job_that_hangs_fails_and_the_summary_names_its_processes(runner, monkeypatch):
-    monkeypatch.setattr(execution, "CLEANUP_TIMEOUT_S", 0.5)
+    monkeypatch.setenv("BREAKWATER_CLEANUP_TIMEOUT", "0.5")
     runner.silence_s_max = 2
     runner.run_all([job("stuck", "trap '' INT TERM; echo last step; sleep 600; echo never")], [{}])
     assert outcomes(runner) == {"stuck": "failed"}

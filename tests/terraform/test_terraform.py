@@ -16,7 +16,13 @@ from terraform_providers import use_provider
 ACCOUNT = pathlib.Path(__file__).parent / "account"
 NO_DIFFERENCE, DIFFERENCE = 0, 2
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses(
+        "autoscaling", "cloudformation", "cloudtrail", "cloudwatch", "config", "dax", "dynamodb", "elasticache",
+        "inspector2", "rds", "s3", "secretsmanager", "sns", "ssm",
+    ),
+]
 
 
 @pytest.fixture(scope="module")

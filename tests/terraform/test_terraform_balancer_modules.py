@@ -14,7 +14,11 @@ from terraform_providers import VERSIONS
 SOURCES = pathlib.Path(__file__).parent / "balancer_modules"
 
 # These versions of the modules need version 6 of the provider.
-pytestmark = [*module_examples.MARKS[:2], pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True)]
+pytestmark = [
+    *module_examples.MARKS[:2],
+    pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True),
+    pytest.mark.uses("acm", "ec2", "elasticloadbalancing", "s3"),
+]
 
 
 def test_load_balancers_and_a_group_are_applied_planned_and_destroyed(tmp_path, monkeypatch):

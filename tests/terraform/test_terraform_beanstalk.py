@@ -21,7 +21,8 @@ def application(environ, start_response):
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
-    pytest.mark.skipif("BREAKWATER_LONG" not in os.environ, reason="the provider sleeps after each change of an environment"),
+    pytest.mark.long("the provider sleeps after each change of an environment"),
+    pytest.mark.uses("elasticbeanstalk", "s3"),
 ]
 
 

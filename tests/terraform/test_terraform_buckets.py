@@ -13,7 +13,8 @@ SOURCES = pathlib.Path(__file__).parent / "bucket_protection"
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
-    pytest.mark.skipif("BREAKWATER_LONG" not in os.environ, reason="runs only with --long"),
+    pytest.mark.long,
+    pytest.mark.uses("s3"),
 ]
 
 

@@ -14,7 +14,13 @@ SOURCES = pathlib.Path(__file__).parent / "config"
 BREAKWATER = os.environ.get("BREAKWATER_BIN", str(pathlib.Path(__file__).parents[2] / "target/release/breakwater"))
 TIMEOUT_S = 60
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses(
+        "autoscaling", "cloudformation", "cloudtrail", "cloudwatch", "config", "dax", "dynamodb", "elasticache", "rds", "s3",
+        "secretsmanager", "sns", "ssm",
+    ),
+]
 
 
 @pytest.fixture

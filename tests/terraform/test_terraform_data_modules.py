@@ -14,7 +14,11 @@ SOURCES = pathlib.Path(__file__).parent / "data_modules"
 NAME = "data-modules"
 
 # These versions of the modules need version 6 of the provider.
-pytestmark = [*MARKS[:2], pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True)]
+pytestmark = [
+    *MARKS[:2],
+    pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True),
+    pytest.mark.uses("dynamodb", "rds", "secretsmanager", "sqs"),
+]
 
 
 def test_the_modules_are_applied_planned_and_destroyed(tmp_path):

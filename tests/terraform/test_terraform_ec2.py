@@ -12,7 +12,10 @@ SOURCES = pathlib.Path(__file__).parent / "ec2"
 # These stay visible for a while after they are deleted.
 LINGERING = {"instance", "natgateway"}
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("ec2", "ssm"),
+]
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from delivered_logs import group_names
 from module_examples import MARKS, applied
 from own_region import wait_for
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("elasticache", "logs")]
 # docs/start/clients.md lists these changes.
 EXAMPLES = {
     "redis-cluster": {},

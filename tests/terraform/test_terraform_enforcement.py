@@ -9,9 +9,12 @@ from test_terraform import Terraform
 
 SOURCES = pathlib.Path(__file__).parent / "enforcement"
 
-pytestmark = pytest.mark.skipif(
+pytestmark = [
+    pytest.mark.skipif(
     not shutil.which("terraform"), reason="Terraform is not installed on this machine"
-)
+),
+    pytest.mark.uses("config", "ec2", "s3"),
+]
 
 session = test_terraform_config.session
 

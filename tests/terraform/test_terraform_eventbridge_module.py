@@ -7,7 +7,7 @@ import boto3
 import pytest
 from module_examples import MARKS, applied
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("eventbridge", "scheduler")]
 
 WITHOUT_ORGANIZATIONS = {r'data "aws_organizations_organization".*': "", r"data\.aws_organizations\S+": '"o-example1234"'}
 # The region has no Kinesis, and the example would download its function's code. A schedule's target need not exist.

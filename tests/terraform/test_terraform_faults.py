@@ -13,7 +13,10 @@ from test_terraform import Terraform
 SOURCES = pathlib.Path(__file__).parent / "faults"
 BREAKWATER = os.environ.get("BREAKWATER_BIN", str(pathlib.Path(__file__).parents[2] / "target/release/breakwater"))
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("dynamodb"),
+]
 
 
 def chaos(*words):

@@ -15,7 +15,10 @@ from test_terraform import Terraform
 SOURCES = pathlib.Path(__file__).parent / "fis"
 TIMEOUT_S = 180
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("cloudwatch", "dynamodb", "fis", "rds"),
+]
 
 
 @pytest.fixture

@@ -7,13 +7,13 @@ import shutil
 import boto3
 import pytest
 from calls import outcome
-from ec2_lab import long_only
 from lambda_lab import NOT_FOUND, Functions, zip_of
 from test_terraform import Terraform
 
 pytestmark = [
-    long_only,
+    pytest.mark.long,
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("lambda", "sqs"),
 ]
 
 

@@ -8,7 +8,7 @@ import pytest
 from lambda_lab import ARCHITECTURE, Function, Functions
 from module_examples import MARKS, applied
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("lambda")]
 PROVIDERS = ("random", "external", "local", "null")
 RUNTIME = "python3.12"
 # The module installs a function's requirements with a local interpreter of the runtime's name.

@@ -12,7 +12,8 @@ SOURCES = pathlib.Path(__file__).parent / "load_balancers"
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
-    pytest.mark.skipif("BREAKWATER_LONG" not in os.environ, reason="the provider sleeps for a minute after creating one"),
+    pytest.mark.long("the provider sleeps for a minute after creating one"),
+    pytest.mark.uses("ec2", "elasticloadbalancing"),
 ]
 
 

@@ -18,8 +18,8 @@ LINGERING = {"instance", "natgateway", "vpc-peering-connection"}
 pytestmark = [
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
     pytest.mark.skipif(not MODULES or not all(map(pathlib.Path.is_dir, FOLDERS)), reason="the modules are missing"),
-    # The modules need version 6 of the provider.
     pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True),
+    pytest.mark.uses("ec2", "s3", "ssm"),
 ]
 
 

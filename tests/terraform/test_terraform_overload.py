@@ -11,7 +11,11 @@ from test_terraform import Terraform
 
 SOURCES = pathlib.Path(__file__).parent / "many_resources"
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.alone,
+    pytest.mark.uses("inspector2", "ssm"),
+]
 
 
 def test_an_apply_beside_busy_processes_leaves_nothing_outside_the_state(tmp_path):

@@ -11,7 +11,7 @@ from databases import family
 from delivered_logs import delivered, group_names
 from module_examples import MARKS, applied
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("logs", "rds")]
 # Each example's engine, number of instances, and changes.
 EXAMPLES = {
     "complete-mysql": ("mysql", 2, {}),

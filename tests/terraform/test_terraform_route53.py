@@ -7,17 +7,20 @@ import shutil
 import boto3
 import pytest
 from calls import until
-from ec2_lab import TIMEOUT_S, long_only
+from ec2_lab import TIMEOUT_S
 from route53_lab import REFUSED, addresses, web_server
 from test_terraform import Terraform
 
 SOURCES = pathlib.Path(__file__).parent / "route53"
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("ec2", "route53"),
+]
 
 
 # The provider sleeps before it polls each change.
-@long_only
+@pytest.mark.long
 def test_zones_and_records_are_applied_changed_and_destroyed(tmp_path):
     terraform = Terraform(tmp_path, boto3.Session(profile_name=os.environ.get("AWS_PROFILE", "breakwater")), SOURCES)
 

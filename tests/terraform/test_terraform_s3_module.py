@@ -17,8 +17,8 @@ MODULE = pathlib.Path(MODULES, "s3-bucket")
 pytestmark = [
     pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
     pytest.mark.skipif(not MODULES or not MODULE.is_dir(), reason="BREAKWATER_TERRAFORM_MODULES has no module s3-bucket"),
-    # The module needs version 6 of the provider.
     pytest.mark.parametrize("provider_version", VERSIONS[1:], indirect=True),
+    pytest.mark.uses("s3"),
 ]
 
 

@@ -10,7 +10,10 @@ from test_terraform import Terraform
 
 SOURCES = pathlib.Path(__file__).parent / "scaling_groups"
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("cloudwatch", "ec2", "ec2-autoscaling", "elasticloadbalancing", "sns"),
+]
 
 
 @pytest.fixture

@@ -3,9 +3,10 @@
 import os
 
 import boto3
+import pytest
 from module_examples import MARKS, applied
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("sqs")]
 
 
 def test_the_example_is_applied_planned_and_destroyed(tmp_path):

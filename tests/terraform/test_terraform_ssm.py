@@ -10,7 +10,10 @@ from test_terraform import Terraform
 
 SOURCES = pathlib.Path(__file__).parent / "ssm"
 
-pytestmark = pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("terraform"), reason="Terraform is not installed on this machine"),
+    pytest.mark.uses("ec2", "inspector2", "ssm"),
+]
 
 
 @pytest.fixture

@@ -3,9 +3,10 @@
 import os
 
 import boto3
+import pytest
 from module_examples import MARKS, applied
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.uses("ec2", "ssm")]
 
 FLOW_LOG = """
   enable_flow_log                      = true

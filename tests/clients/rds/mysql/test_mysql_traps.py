@@ -1,0 +1,265 @@
+"""The ways in which MariaDB and MySQL could lose or stall commits. docs/design/mysql.md lists them."""
+
+import contextlib
+import os
+import pathlib
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pymysql
+import pytest
+from calls import chaos
+from database_hosts import killed, parent_of, paused
+from databases import delete, describe, has_standby, zones
+from identities import ONCE, name
+from mysql_instances import ENGINES, Server, available, create, create_replica, execute, login, query_with_retries
+from own_region import wait_for
+
+CONTROL = [f"control-node-{zone}1" for zone in "abc"]
+# The errors with which MariaDB and MySQL refuse users while they are closed.
+CLOSED = (1203, 1226, 3032)
+ROWS = 20
+WAITING = "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync ACK%'"
+
+
+@pytest.fixture(scope="module")
+def rds(session):
+    return session.client("rds", config=ONCE)
+
+
+@pytest.fixture(scope="module", params=ENGINES)
+def instance(request, rds):
+    instance = create(rds, request.param, MultiAZ=True)
+    yield instance
+    delete(rds, instance)
+
+
+def node_of(server):
+    pid = server.pid()
+    while pathlib.Path(f"/proc/{pid}/comm").read_text().strip() != "sql-node":
+        pid = parent_of(pid)
+    return pid
+
+
+class Pair:
+    """An instance whose servers are in sync, with a new table. `primary` and `standby` are the servers at the start."""
+
+    def __init__(self, session, rds, instance):
+        self.session, self.rds, self.instance = session, rds, instance
+        self.table = "shop." + name("t").replace("-", "_")
+        self.query(f"CREATE TABLE {self.table} (n INT PRIMARY KEY, text VARCHAR(200))")
+        self.zones = has_standby(rds, available(rds, instance))
+        self.primary, self.standby = (Server(rds, instance, zone) for zone in self.zones)
+        self.is_mariadb = describe(rds, instance)["Engine"] == "mariadb"
+        [(port,)] = self.primary.execute("SELECT @@port")
+        # This works without the control nodes.
+        self.direct = login(session, rds, instance) | {"host": self.primary.address, "port": port, "ssl_verify_identity": False}
+        wait_for("the standby has the table", lambda: self.standby.execute(f"SHOW TABLES FROM shop LIKE '{self.table[5:]}'"))
+
+    def query(self, *statements):
+        return query_with_retries(self.session, self.rds, self.instance, *statements)
+
+    def insert(self, *numbers):
+        execute(self.direct, *(f"INSERT INTO {self.table} VALUES ({n}, REPEAT('<{n}>', 30))" for n in numbers))
+
+    def numbers(self, server=None):
+        return {n for (n,) in (server.execute if server else self.query)(f"SELECT n FROM {self.table}")}
+
+    @contextlib.contextmanager
+    def unsupervised(self, *servers):
+        """Pauses the control nodes and the sql-nodes of these servers, so that nothing repairs what a test sets up."""
+        with contextlib.ExitStack() as stack:
+            for host in CONTROL:
+                chaos("pause", host)
+                stack.callback(chaos, "resume", host)
+            for server in servers:
+                stack.enter_context(paused(node_of(server)))
+            yield
+        wait_for("the control nodes respond", self.responds)
+
+    def responds(self):
+        with contextlib.suppress(self.rds.exceptions.ClientError):
+            return describe(self.rds, self.instance)
+
+    def start_waiting_commit(self, pool, number):
+        commit = pool.submit(self.insert, number)
+        wait_for("the commit waits", lambda: self.primary.execute(WAITING))
+        return commit
+
+    def acknowledge_without_applying(self):
+        self.standby.execute("STOP REPLICA SQL_THREAD")
+        self.insert(*range(ROWS))
+        assert not self.numbers(self.standby)
+
+    def find_in_relay_log(self, number):
+        """The file and the offset of a row's text."""
+        text = f"<{number}>".encode() * 30
+        path = max(path for path in (self.standby.home / "relay").glob("relay.0*") if text in path.read_bytes())
+        return path, path.read_bytes().rindex(text)
+
+    def wait_for_promotion(self):
+        wait_for("the standby is promoted", lambda: zones(self.rds, self.instance)[0] == self.zones[1])
+
+    def assert_copies_have(self, numbers):
+        assert self.numbers() == set(numbers)
+        standby = Server(self.rds, self.instance, has_standby(self.rds, self.instance)[1])
+        wait_for("the standby has the same rows", lambda: self.numbers(standby) == set(numbers))
+
+
+@pytest.fixture
+def pair(session, rds, instance):
+    return Pair(session, rds, instance)
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor() as pool:
+        yield pool
+
+
+def test_the_standby_syncs_for_each_acknowledgement_instead_of_each_event(pair):
+    """The fault test's power losses show that it does sync."""
+    assert pair.standby.execute("SELECT @@sync_relay_log") == [(0,)]
+
+
+@pytest.mark.parametrize("standby_is", [
+    "restarted", pytest.param("running", marks=pytest.mark.long), pytest.param("cut in mid-transaction", marks=pytest.mark.long)])
+def test_a_promotion_applies_what_exists_only_in_the_relay_log(pair, standby_is):
+    with contextlib.ExitStack() as later:
+        with pair.unsupervised(pair.standby):
+            pair.acknowledge_without_applying()
+            if standby_is == "cut in mid-transaction":
+                pair.insert(ROWS)
+            later.enter_context(killed(pair.zones[0]))
+            if standby_is != "running":
+                os.kill(pair.standby.pid(), signal.SIGKILL)
+            if standby_is == "cut in mid-transaction":
+                # As if the last transaction had never been completely received, nor acknowledged.
+                os.truncate(*pair.find_in_relay_log(ROWS))
+        pair.wait_for_promotion()
+        assert pair.numbers() == set(range(ROWS))
+    pair.assert_copies_have(range(ROWS))
+
+
+@pytest.mark.long
+def test_a_damaged_relay_log_cancels_the_failover(pair):
+    with contextlib.ExitStack() as later:
+        with pair.unsupervised(pair.standby):
+            pair.acknowledge_without_applying()
+            later.enter_context(killed(pair.zones[0]))
+            os.kill(pair.standby.pid(), signal.SIGKILL)
+            path, offset = pair.find_in_relay_log(ROWS // 2)
+            with path.open("r+b") as file:
+                os.pwrite(file.fileno(), bytes(16), offset)
+        pair.wait_for_promotion()
+        wait_for("the promotion is refused", lambda: "a promotion would lose commits" in "".join(pair.standby.node_log()))
+    wait_for("the failover is cancelled", lambda: "cancelled the failover" in "".join(pair.primary.node_log()))
+    pair.assert_copies_have(range(ROWS))
+    assert zones(pair.rds, pair.instance) == pair.zones
+
+
+@pytest.mark.long
+def test_a_termination_signal_acknowledges_no_waiting_commit(pair, pool):
+    with pair.unsupervised(pair.primary, pair.standby):
+        pair.standby.execute("STOP REPLICA IO_THREAD")
+        commit = pair.start_waiting_commit(pool, 1)
+        os.kill(pair.primary.pid(), signal.SIGTERM)
+        assert isinstance(commit.exception(), pymysql.OperationalError)
+    # Either server may continue, so the commit may or may not survive.
+    pair.assert_copies_have(pair.numbers())
+
+
+@pytest.mark.long
+def test_a_stopping_node_acknowledges_no_waiting_commit(pair):
+    connections = [pymysql.connect(**pair.direct) for _ in range(24)]
+    # A group's first commit waits for all of it. In either order of the sessions, others come after that one.
+    connections = connections[12:] + connections[:12]
+    inserting = "SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT INTO shop%'"
+    with ThreadPoolExecutor(len(connections)) as pool, pair.unsupervised(pair.standby):
+        pair.standby.execute("STOP REPLICA IO_THREAD")
+        commits = []
+        for n, connection in enumerate(connections):
+            commits.append(pool.submit(connection.query, f"INSERT INTO {pair.table} VALUES ({n}, '')"))
+            wait_for("the commit waits", lambda: len(pair.primary.execute(inserting)) == len(commits))
+        os.kill(node_of(pair.primary), signal.SIGTERM)
+        acknowledged = [n for n, commit in enumerate(commits) if not commit.exception()]
+    assert not acknowledged
+    pair.assert_copies_have(pair.numbers())
+
+
+@pytest.mark.long
+def test_no_user_sees_a_commit_that_only_a_restarted_primary_has(pair, pool):
+    def is_committed():
+        with contextlib.suppress(pymysql.Error, OSError):
+            return pair.numbers(pair.primary) == {1}
+
+    with contextlib.ExitStack() as later:
+        with pair.unsupervised(pair.standby):
+            pair.standby.execute("STOP REPLICA IO_THREAD")
+            commit = pair.start_waiting_commit(pool, 1)
+            os.kill(pair.primary.pid(), signal.SIGKILL)
+            assert commit.exception()
+            wait_for("the restart commits the transaction", is_committed)
+            wait_for("the node waits for the standby", lambda: pair.primary.execute(WAITING))
+            with pytest.raises(pymysql.Error) as refusal:
+                execute(pair.direct, "SELECT 1")
+            assert refusal.value.args[0] in CLOSED
+            later.enter_context(killed(pair.zones[0]))
+        pair.wait_for_promotion()
+        assert not pair.numbers()
+    # The previous primary has diverged, and MySQL would follow the new one without an error.
+    pair.assert_copies_have([])
+
+
+@pytest.mark.long
+def test_a_rewound_primary_never_uses_its_gtids_again(pair, pool):
+    identity = f"SELECT @@{'server_id' if pair.is_mariadb else 'server_uuid'}"
+    before = pair.primary.execute(identity)
+    with contextlib.ExitStack() as later:
+        with pair.unsupervised(pair.standby):
+            pair.standby.execute("STOP REPLICA IO_THREAD")
+            pair.start_waiting_commit(pool, 1)
+            later.enter_context(killed(pair.zones[0]))
+        pair.wait_for_promotion()
+    pair.assert_copies_have([])
+    assert pair.primary.execute(identity) != before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("clients", [1, 3])
+def test_commits_are_released_when_the_standby_reconnects_and_already_has_them(pair, pool, clients):
+    def reconnect(acknowledges):
+        variable = f"rpl_semi_sync_{'slave' if pair.is_mariadb else 'replica'}_enabled"
+        # MySQL forgets the node's login when its receiver stops.
+        account = "" if pair.is_mariadb else f" USER = '{pair.direct['user']}' PASSWORD = '{pair.direct['password']}'"
+        pair.standby.execute(
+            "STOP REPLICA IO_THREAD", f"SET GLOBAL {variable} = {acknowledges}", f"START REPLICA IO_THREAD{account}")
+        wait_for("the standby streams", lambda: pair.standby.replica_status()["Replica_IO_Running"] == "Yes")
+
+    with pair.unsupervised(pair.standby):
+        reconnect(acknowledges=0)
+        commits = [pair.start_waiting_commit(pool, n) for n in range(clients)]
+        # In MariaDB, a third group of commits isn't logged while two wait.
+        wait_for("the standby has them", lambda: len(pair.numbers(pair.standby)) >= min(clients, 2))
+        reconnect(acknowledges=1)
+    for commit in commits:
+        commit.result()
+    pair.assert_copies_have(range(clients))
+
+
+@pytest.mark.long
+def test_replication_recovers_when_the_master_user_resets_the_binary_log(session, rds, pair):
+    replica = create_replica(rds, pair.instance)
+    try:
+        pair.insert(1)
+        is_8_4 = not pair.is_mariadb and not describe(rds, pair.instance)["EngineVersion"].startswith("8.0")
+        pair.query("RESET BINARY LOGS AND GTIDS" if is_8_4 else "RESET MASTER")
+        pair.query(f"REPLACE INTO {pair.table} VALUES (2, '')")
+        wait_for("the replica has both rows", lambda: query_with_retries(
+            session, rds, replica, f"SELECT n FROM {pair.table} ORDER BY n") == [(1,), (2,)])
+        pair.assert_copies_have([1, 2])
+        rds.reboot_db_instance(DBInstanceIdentifier=available(rds, pair.instance), ForceFailover=True)
+        available(rds, pair.instance)
+        pair.assert_copies_have([1, 2])
+    finally:
+        delete(rds, replica)

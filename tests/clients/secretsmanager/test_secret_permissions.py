@@ -1,0 +1,85 @@
+"""Who may use secrets and parameters: tags, staging labels, keys, and which policies are public."""
+
+import pytest
+from calls import outcome
+from identities import allow, name, policy
+from key_users import DENIED, LIVE, deny
+
+pytestmark = pytest.mark.uses("ssm")
+
+
+def all_but_live(key):
+    return allow("*", "*"), deny("*", {"StringEquals": {f"{key}/stage": "live"}})
+
+
+@pytest.mark.parametrize("key", ["aws:ResourceTag", "secretsmanager:ResourceTag"])
+def test_a_deny_by_tag_applies_to_each_secret_of_a_batch(new_secret, new_user, key):
+    live, other = new_secret(Tags=LIVE), new_secret()
+    own = new_user(*all_but_live(key)).client("secretsmanager")
+    batch = own.batch_get_secret_value(SecretIdList=[live, other])
+    assert [one["ARN"] for one in batch["SecretValues"]] == [other]
+    assert [(one["SecretId"], one["ErrorCode"]) for one in batch["Errors"]] == [(live, DENIED)]
+    assert outcome(own.get_secret_value, SecretId=live) == DENIED
+
+
+@pytest.mark.parametrize("key", ["aws:ResourceTag", "ssm:resourceTag"])
+def test_a_deny_by_tag_stops_every_operation_on_a_parameter(new_parameter, new_user, key):
+    path, plain = f"/{name('path')}", new_parameter(name("plain"), Tags=LIVE)
+    live, other = new_parameter(f"{path}/live", Tags=LIVE), new_parameter(f"{path}/sub/other")
+    own = new_user(*all_but_live(key)).client("ssm")
+    assert own.get_parameters_by_path(Path=f"{path}/sub")["Parameters"][0]["Name"] == other
+    assert {
+        outcome(own.get_parameters, Names=[other, live]),
+        outcome(own.get_parameters_by_path, Path=path),
+        outcome(own.get_parameter_history, Name=live),
+        outcome(own.put_parameter, Name=live, Value="x", Overwrite=True),
+        outcome(own.label_parameter_version, Name=live, Labels=["stable"]),
+        outcome(own.remove_tags_from_resource, ResourceType="Parameter", ResourceId=live, TagKeys=["stage"]),
+        outcome(own.delete_parameter, Name=f"/{plain}"),
+        outcome(own.delete_parameter, Name=live),
+        outcome(own.delete_parameters, Names=[other, live]),
+    } == {DENIED}
+
+
+def test_a_policy_is_public_unless_fixed_values_restrict_it(secrets, new_secret):
+    secret = new_secret()
+
+    def put(action="secretsmanager:GetSecretValue", **more):
+        document = policy(allow(action, "*", Principal="*", **more))
+        return outcome(secrets.put_resource_policy, SecretId=secret, ResourcePolicy=document, BlockPublicPolicy=True)
+
+    assert put(Condition={"IpAddress": {"aws:SourceIp": "0.0.0.0/0"}}) == "PublicPolicyException"
+    assert put(Condition={"StringLike": {"aws:PrincipalAccount": "*"}}) == "PublicPolicyException"
+    assert put("secretsmanager:PutSecretValue") == "PublicPolicyException"
+    assert put(Condition={"StringEquals": {"aws:PrincipalAccount": "444455556666"}}) == "OK"
+
+
+def test_a_syntax_error_names_its_place(secrets):
+    def error_of(document):
+        return secrets.validate_resource_policy(ResourcePolicy=document)["ValidationErrors"][0]["ErrorMessage"]
+    statement = allow("*", "*", Principal="*")
+    assert 'Syntax errors in policy. Statement 2: Unknown element "Efect"' in error_of(policy(statement, {"Efect": "Deny"}))
+    assert "line 2 column 3" in error_of("{\n  ,")
+
+
+def test_a_version_id_does_not_bypass_a_condition_on_the_stage(secrets, new_secret, new_user):
+    secret = new_secret()
+    deprecated, previous, current = (secrets.put_secret_value(SecretId=secret, SecretString=text)["VersionId"] for text in "abc")
+
+    def reads(*statements):
+        own = new_user(*statements).client("secretsmanager")
+        requests = {}, {"VersionId": current}, {"VersionId": previous}, {"VersionId": deprecated}
+        return [outcome(own.get_secret_value, SecretId=secret, **request) for request in requests]
+
+    stage_is = lambda stage: {"StringEquals": {"secretsmanager:VersionStage": stage}}
+    assert reads(allow("secretsmanager:GetSecretValue", "*", Condition=stage_is("AWSCURRENT"))) == ["OK", "OK", DENIED, DENIED]
+    assert reads(allow("*", "*"), deny("*", stage_is("AWSPREVIOUS"))) == ["OK", "OK", DENIED, "OK"]
+
+
+def test_an_empty_key_id_selects_the_default_key(secrets, new_key, new_secret):
+    created, updated = new_secret(KmsKeyId=""), new_secret(KmsKeyId=new_key())
+    secrets.update_secret(SecretId=updated, KmsKeyId="", SecretString="second")
+    for secret in (created, updated):
+        assert "KmsKeyId" not in secrets.describe_secret(SecretId=secret)
+        versions = secrets.list_secret_version_ids(SecretId=secret)["Versions"]
+        assert [one["KmsKeyIds"] for one in versions if "AWSCURRENT" in one["VersionStages"]] == [["DefaultEncryptionKey"]]
