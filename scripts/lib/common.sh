@@ -147,7 +147,7 @@ build() (
     return
   fi
   # docs/development/testing.md has the measurement. More than eight cores gain little, because packages wait for each other.
-  local cpu_minutes=25 cores packages
+  local cpu_minutes=20 cores packages
   cores=$(nproc)
   say "The first build takes about $((cpu_minutes / (cores < 8 ? cores : 8) + 1)) minutes here (cores: $cores). Later starts take seconds."
   # On a terminal, Cargo draws a progress bar.

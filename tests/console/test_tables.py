@@ -25,6 +25,7 @@ def table(session):
     dynamodb.delete_table(TableName=name)
 
 
+@pytest.mark.smoke
 def test_items_are_found_by_key_and_by_any_index(at, person, account, table):
     at.sign_in(account, person, page="tables")
     assert at.title == "Tables"

@@ -142,6 +142,7 @@ def test_legends_name_labels_that_the_series_have(scraped, traffic):
     "rate(CommitThroughput[1m])", "IsPrimary == bool 0", "IsPrimary", "CacheHits", "CacheMisses", "EngineCPUSeconds",
     "ItemCacheHits", "QueryCacheHits", "kms_open_keys", 'kms_operations_total{operation="decrypt",outcome="invalid"}',
     "instance_cpu_seconds_total", "instance_volume_read_bytes_total"])
+@pytest.mark.smoke
 def test_the_use_of_a_resource_is_measured(scraped, traffic, expression):
     def is_positive():
         values = scraped.query(expression)

@@ -38,8 +38,8 @@ def claims_of(item: pytest.Item) -> set[str]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         long = item.get_closest_marker("long")
-        if item.get_closest_marker("smoke") and (long or item.get_closest_marker("slow")):
-            raise pytest.UsageError(f"{item.nodeid}: a smoke test can't be slow or long")
+        if claims_of(item) and (long or item.get_closest_marker("slow")):
+            raise pytest.UsageError(f"{item.nodeid}: a test that covers a service or a command can't be slow or long")
         if long and not os.environ.get("BREAKWATER_LONG"):
             item.add_marker(pytest.mark.skip(reason="runs only with --long"))
     if any(map(claims_of, items)):

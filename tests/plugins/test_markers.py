@@ -30,7 +30,7 @@ def test_a_smoke_test_must_use_what_it_names(tmp_path):
 
 
 def test_a_smoke_test_is_never_left_out_as_long(tmp_path):
-    done = run(tmp_path, "pytestmark = pytest.mark.long\n@pytest.mark.smoke\ndef test_it():\n    pass\n")
+    done = run(tmp_path, "pytestmark = pytest.mark.long\n@pytest.mark.smoke('sqs')\ndef test_it():\n    pass\n")
     assert done.returncode != 0 and "can't be slow or long" in done.stderr
 
 

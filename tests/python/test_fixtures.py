@@ -64,6 +64,7 @@ def test_faults_hit_the_account_that_the_environment_selects(region, module_acco
         inner.client("sns", config=ONE_ATTEMPT).list_topics()
 
 
+@pytest.mark.smoke
 def test_a_template_is_deployed_as_it_was_saved(account, tmp_path):
     file = tmp_path / "stack.yaml"
     # It is too large for a request.

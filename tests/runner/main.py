@@ -92,11 +92,12 @@ def downloads(jobs: list[Job], is_long: bool) -> list[Job]:
         beanstalk = users_of("elasticbeanstalk")
         platforms = ["python"] * bool(beanstalk) + ["nodejs"] * any(is_long or job.is_long for job in beanstalk)
         needed.append(Job("build images of instances", "instance-images", tuple(platforms)))
-    # Smoke tests use the system's engines and Python.
-    if any(job.markers != "smoke" for job in users_of("rds")):
+    # Smoke tests use the system's engines, and one runtime.
+    if any(job.markers != plan.SMOKE for job in users_of("rds")):
         needed.append(Job("download database engines", "database-engines"))
-    if any(job.markers != "smoke" for job in users_of("lambda")):
-        needed.append(Job("install runtimes of functions", "function-runtimes"))
+    if users := users_of("lambda"):
+        more = ("all",) if any(job.markers != plan.SMOKE for job in users) else ()
+        needed.append(Job("install runtimes of functions", "function-runtimes", more))
     return needed
 
 
@@ -104,7 +105,7 @@ def prepare(runner: Runner, chosen: Plan, is_long: bool) -> None:
     """Checks, installs and compiles. Tests start afterwards, so that the compiler doesn't starve their regions."""
     checks = [job for job in chosen.jobs if job.step in catalog.CHECKS]
     end_to_end = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, "units", "benchmarks")]
-    steps = sorted({job.step for job in end_to_end} | {"all" for job in end_to_end if job.markers != "smoke"})
+    steps = sorted({job.step for job in end_to_end} | {"all" for job in end_to_end if job.markers != plan.SMOKE})
     programs = [Job("compile programs", "programs", tuple(steps))] if steps else []
     set_up = [Job("install packages", "set-up", tuple(steps))] if steps else []
     runner.run_until_failure(programs, checks + set_up)

@@ -12,6 +12,8 @@ import changes
 SMOKE_REGIONS = 3
 # A page takes about a minute, and a job runs its pages one after another.
 PAGES_PER_JOB = 20
+# A file may be marked as a whole, and still have slow or long tests.
+SMOKE = "smoke and not slow and not long"
 BENCHMARKS = "breakwater-benchmarks"
 # Cargo's options.
 WORKSPACE = ("--workspace", f"--exclude={BENCHMARKS}")
@@ -139,9 +141,9 @@ def default_parts(is_long: bool, has_docker: bool) -> list[str]:
 def smoke() -> Plan:
     files = catalog.smoke_files("clients")
     jobs = jobs_without(["format", "lints", "dependencies", "units"], set(), False)
-    jobs += [files_job(f"smoke: {n + 1}", "clients", files[n::SMOKE_REGIONS], "smoke") for n in range(SMOKE_REGIONS)]
-    jobs.append(files_job("smoke: console", "console", catalog.smoke_files("console"), "smoke"))
-    jobs += [Job(f"smoke: {part}", part, markers="smoke") for part in ("manual", "plugin", "observability")]
+    jobs += [files_job(f"smoke: {n + 1}", "clients", files[n::SMOKE_REGIONS], SMOKE) for n in range(SMOKE_REGIONS)]
+    jobs.append(files_job("smoke: console", "console", catalog.smoke_files("console"), SMOKE))
+    jobs += [Job(f"smoke: {part}", part, markers=SMOKE) for part in ("manual", "plugin", "observability")]
     return Plan(jobs)
 
 

@@ -132,6 +132,7 @@ def test_a_reset_account_is_like_a_new_one_and_another_is_unchanged(endpoint: st
         assert stored_keys(deleted.id) == {f"iam/account/deleted/{deleted.id}"}
 
 
+@pytest.mark.smoke("breakwater account")
 def test_only_accounts_that_exist_are_reset() -> None:
     for wrong, reason in (("999988887777", "no account 999988887777"), ("no-profile", "neither")):
         result = run("reset", wrong)

@@ -76,6 +76,7 @@ def importable(host, key=None):
     return {"Certificate": pem(body), "CertificateChain": pem(chain), "PrivateKey": private_pem(key)}
 
 
+@pytest.mark.smoke("acm")
 def test_a_certificate_is_issued_once_a_public_zone_has_the_records_of_all_names(own, acm):
     zone = Zone(own)
     vpc = {"VPCRegion": "us-east-1", "VPCId": own.client("ec2").describe_vpcs()["Vpcs"][0]["VpcId"]}

@@ -25,6 +25,7 @@ def table(dynamodb):
     dynamodb.delete_table(TableName=table)
 
 
+@pytest.mark.smoke("application-autoscaling")
 def test_a_tables_capacity_follows_its_policy(session, dynamodb, scaling, table):
     cloudwatch = session.client("cloudwatch", config=ONCE)
     place = {"ServiceNamespace": "dynamodb", "ResourceId": f"table/{table}",

@@ -106,6 +106,7 @@ def test_an_assembly_with_a_stage_a_nested_stack_and_an_image(tmp_path):
     assert set(findings(tmp_path)) == set(findings(out)) == {"Shop.assets", "Shop/Inner/Workers"}
 
 
+@pytest.mark.smoke("breakwater check")
 def test_a_terraform_plan(tmp_path):
     changes = {
         "aws_sqs_queue.fine": {"name": "q"},

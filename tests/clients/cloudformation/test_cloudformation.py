@@ -130,6 +130,7 @@ def topic(**properties):
     return {"Type": "AWS::SNS::Topic", "Properties": properties}
 
 
+@pytest.mark.smoke("cloudformation")
 def test_create_update_and_delete(session, stacks, dynamodb, tmp_path):
     stack, template = name("shop"), tmp_path / "shop.yaml"
     template.write_text(SHOP)
@@ -177,6 +178,7 @@ def test_create_update_and_delete(session, stacks, dynamodb, tmp_path):
     assert outcome(ssm.get_parameter, Name=made["Settings"]) == "ParameterNotFound"
 
 
+@pytest.mark.smoke
 def test_failed_operations_are_rolled_back(session, stacks, stack):
     sns = session.client("sns")
     wrong = {"Type": "AWS::SSM::Parameter", "DependsOn": "A", "Properties": {"Type": "Nonsense", "Value": "1"}}

@@ -86,6 +86,7 @@ def person(region, iam):
     return name, keys
 
 
+@pytest.mark.smoke("cloudtrail")
 def test_a_change_leaves_its_event_without_its_secrets(region, iam, trail):
     name, keys = person(region, iam)
     made = the_one(trail, "CreateUser", lambda r: (r["requestParameters"] or {}).get("userName") == name)

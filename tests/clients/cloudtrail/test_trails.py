@@ -218,6 +218,7 @@ def files_of(folder, kind):
     return sorted(folder.rglob(f"*_{kind}_*.json.gz"))
 
 
+@pytest.mark.smoke("breakwater trail-files")
 def test_the_cli_accepts_the_chain(chain, trails):
     arn, folder, since = chain
     (digests, bad_digests, logs, bad_logs), said = validate(trails, arn, folder, since)

@@ -57,6 +57,7 @@ def state(cloudwatch, alarm, kind="MetricAlarm"):
     return (found["MetricAlarms"] + found["CompositeAlarms"])[0]
 
 
+@pytest.mark.smoke("cloudwatch")
 def test_an_alarm_is_told_to_a_subscriber_and_kept_in_its_history(cloudwatch, sns, subscriber, alarm):
     topic = sns.create_topic(Name=alarm)["TopicArn"]
     subscribe(sns, topic, subscriber, f"/{alarm}")

@@ -74,6 +74,7 @@ def statistics(cloudwatch, namespace, metric, *wanted, before=10, **more):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.smoke
 def test_values_are_put_and_read_in_each_protocol(session, namespace, protocol):
     cloudwatch = client_of(session, protocol)
     at = minute(3)

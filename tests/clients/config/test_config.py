@@ -128,6 +128,7 @@ def test_a_resources_configurations_are_kept(session, config, recorder, bucket):
     assert len(unprocessed["unprocessedResourceKeys"]) == 1
 
 
+@pytest.mark.smoke("config")
 def test_rules_say_what_is_not_as_it_should_be(session, config, recorder, bucket):
     s3, rule = session.client("s3", config=ONCE), name("versioned")
     source = {"Owner": "AWS", "SourceIdentifier": "S3_BUCKET_VERSIONING_ENABLED"}

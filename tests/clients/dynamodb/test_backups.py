@@ -23,6 +23,7 @@ def items(dynamodb, table, **more):
     return sorted((item for page in pages for item in page["Items"]), key=lambda item: (item["pk"]["S"], item["sk"]["N"]))
 
 
+@pytest.mark.smoke
 def test_a_table_comes_back_from_its_backup(dynamodb):
     key = [{"AttributeName": "kind", "KeyType": "HASH"}]
     index = {"IndexName": "by-kind", "KeySchema": key, "Projection": {"ProjectionType": "ALL"}}

@@ -55,6 +55,7 @@ def table(session):
         one.delete()
 
 
+@pytest.mark.smoke
 def test_a_shop_in_one_table(table):
     """Three indexes over one table, as single-table designs have them: by customer, by state, by product."""
     shop = table(

@@ -7,6 +7,8 @@ import pytest
 from botocore.exceptions import ClientError
 from calls import chaos, error_of, make_table, outcome, until
 
+pytestmark = pytest.mark.smoke
+
 ALL_TYPES = {
     "s": {"S": "text"},
     "n": {"N": "-12.5"},
@@ -29,6 +31,7 @@ def normal(item):
     }
 
 
+@pytest.mark.smoke("dynamodb")
 def test_all_types_come_back(dynamodb, hash_table, key):
     item = {"pk": {"S": key}, **ALL_TYPES}
     dynamodb.put_item(TableName=hash_table, Item=item)

@@ -5,6 +5,8 @@ from boto3.dynamodb.conditions import Attr, Key
 from botocore.exceptions import ClientError
 from calls import error_of, make_table
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def filled(dynamodb, resource):

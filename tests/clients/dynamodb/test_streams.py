@@ -18,6 +18,7 @@ def stream_of(dynamodb, table):
     return dynamodb.describe_table(TableName=table)["Table"]["LatestStreamArn"]
 
 
+@pytest.mark.smoke("dynamodbstreams")
 def test_an_outbox_is_read_in_order(dynamodb, streams):
     """An order and its message are written together; a reader brings messages on, each once and in their order."""
     stream = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}

@@ -8,6 +8,8 @@ import pytest
 from botocore.exceptions import ClientError
 from calls import error_of, make_table
 
+pytestmark = pytest.mark.smoke
+
 
 def test_life_of_a_table(dynamodb):
     name = make_table(dynamodb, range_type="N")

@@ -2,7 +2,10 @@
 
 import uuid
 
+import pytest
 from calls import outcome
+
+pytestmark = pytest.mark.smoke
 
 MISMATCH = "IdempotentParameterMismatchException"
 

@@ -47,6 +47,7 @@ def idle_group(new_group):
     return group
 
 
+@pytest.mark.smoke("autoscaling")
 def test_a_group_spreads_replaces_and_removes_its_instances(account, new_group):
     ec2, elb = account.client("ec2"), account.client("elbv2")
     subnets = ec2.describe_subnets()["Subnets"][:2]

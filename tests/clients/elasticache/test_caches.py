@@ -67,6 +67,7 @@ def written(cache, key):
     return wait_for("a write", put)
 
 
+@pytest.mark.smoke("elasticache")
 def test_programs_find_redis_with_the_rights_that_elasticache_gives(elasticache, group):
     cache, reader = connect(elasticache, group), connect(elasticache, group, "ReaderEndpoint")
     assert cache.set("a", "1") and cache.wait(1, 3000) >= 1
@@ -82,6 +83,7 @@ def test_programs_find_redis_with_the_rights_that_elasticache_gives(elasticache,
             cache.execute_command(*refused.split())
 
 
+@pytest.mark.smoke
 def test_a_replica_takes_over_from_a_host_that_dies_or_hangs(elasticache, group):
     for fault, undo in (("kill", "start"), ("pause", "resume")):
         cache = connect(elasticache, group)
@@ -256,6 +258,7 @@ def test_parameters_reach_the_servers(elasticache):
     elasticache.delete_cache_parameter_group(CacheParameterGroupName=parameters)
 
 
+@pytest.mark.smoke
 def test_memcached_says_which_nodes_it_has(elasticache):
     cluster = name("m")
     elasticache.create_cache_cluster(CacheClusterId=cluster, Engine="memcached", NumCacheNodes=2, **SMALL)

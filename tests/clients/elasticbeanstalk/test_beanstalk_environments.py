@@ -93,6 +93,7 @@ def test_a_creation_sends_events_to_the_default_bus(bus, single):
         assert (event["resources"], event["detail"]["EnvironmentName"]) == ([single.describe()["EnvironmentArn"]], single.name)
 
 
+@pytest.mark.smoke("elasticbeanstalk")
 def test_an_environment_is_a_stack_that_serves_its_version(lab, single):
     assert single.response()["variables"]["GREETING"] == "it's $HOME"
     assert single.events(RequestId=single.creation)[-1] == f"Successfully launched environment: {single.name}"

@@ -64,6 +64,7 @@ def classic(own_account):
     classic.call("delete_load_balancer")
 
 
+@pytest.mark.smoke("elb")
 def test_it_admits_everyone_in_the_default_vpc_and_version_2_does_not_list_it(own_account, classic):
     described, elb, second_version = classic.describe(), classic.elb, own_account.client("elbv2")
     assert described["ListenerDescriptions"][0]["Listener"] == WEB | {"Protocol": "HTTP", "InstanceProtocol": "HTTP"}

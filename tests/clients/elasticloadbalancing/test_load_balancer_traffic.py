@@ -70,6 +70,7 @@ def curl(instance, address, port):
     return result.stdout if result.returncode == 0 else None
 
 
+@pytest.mark.smoke("elbv2")
 def test_every_node_reaches_every_target_and_names_the_client(site, web):
     reports = [web.get().report for _ in range(12)]
     assert len({(report["peer"], *report["target"]) for report in reports}) == 4
@@ -139,6 +140,7 @@ def test_a_websocket_passes(web):
         assert lines.readline() == b"HELLO\n"
 
 
+@pytest.mark.smoke
 def test_the_first_rule_that_matches_applies(site):
     listener = site.balancer.listen(fixed("default"))
     method = {"Field": "http-request-method", "HttpRequestMethodConfig": {"Values": ["PUT"]}}

@@ -49,6 +49,7 @@ def transformer(template, **paths):
     return {"InputTransformer": {"InputPathsMap": paths, "InputTemplate": template}}
 
 
+@pytest.mark.smoke("events")
 def test_only_matching_events_arrive_in_awss_envelope(session, account):
     source = name("source")
     with Capture(session, {"source": [source], "detail": {"total": [{"numeric": [">", 10]}]}}) as capture:

@@ -165,6 +165,7 @@ def test_an_alarm_ends_the_throttling_of_a_table_whose_role_is_deleted(experimen
 
 
 @pytest.mark.parametrize(("kind", "status"), [("internal", 500), ("unavailable", 503), ("throttle", 400)])
+@pytest.mark.smoke("fis")
 def test_errors_hit_only_the_named_calls_of_the_target_role(experiments, kind, status):
     victim, sns = experiments.application("sns")
 

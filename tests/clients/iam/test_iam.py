@@ -18,6 +18,7 @@ from own_region import FRONT, OwnRegion, create, retried, wait_for
 pytestmark = pytest.mark.uses("cloudtrail", "dynamodb")
 
 
+@pytest.mark.smoke("iam")
 def test_a_user_in_a_group_reads_one_table_and_one_leading_key(iam, session, dynamodb, table, person):
     client = person.client("dynamodb")
     mine = {"TableName": table, "Key": {"pk": {"S": "mine"}}, "ConsistentRead": True}
@@ -62,6 +63,7 @@ def test_a_user_in_a_group_reads_one_table_and_one_leading_key(iam, session, dyn
     iam.delete_group(GroupName=group)
 
 
+@pytest.mark.smoke
 def test_a_deny_wins_and_a_boundary_bounds(iam, session, table, person):
     client = person.client("dynamodb")
     item = {"TableName": table, "Item": {"pk": {"S": "mine"}}}
@@ -117,6 +119,7 @@ def test_a_managed_policys_new_version_is_in_force_everywhere(iam, table, person
     assert outcome(iam.get_policy, PolicyArn=arn) == "NoSuchEntity"
 
 
+@pytest.mark.smoke
 def test_access_keys_rotate(iam, person):
     second = iam.create_access_key(UserName=person.name)["AccessKey"]
     assert outcome(iam.create_access_key, UserName=person.name) == "LimitExceeded"
@@ -201,6 +204,7 @@ def test_who_may_not_tag_makes_nothing_with_tags(iam, session, person, account):
     iam.delete_user(UserName=user)
 
 
+@pytest.mark.smoke("sts")
 def test_a_role_is_assumed_with_an_external_id_and_bounds_its_session(iam, table, person):
     account = person.arn.split(":")[4]
     role = role_for(iam, trust(person.arn, Condition={"StringEquals": {"sts:ExternalId": "12345"}}), MaxSessionDuration=7200)

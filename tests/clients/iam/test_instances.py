@@ -196,6 +196,7 @@ def test_an_unmodified_sdk_finds_its_hosts_credentials_and_renews_them(region, o
     assert found.get_frozen_credentials().access_key not in ("", first.access_key)
 
 
+@pytest.mark.smoke("breakwater host-profile")
 def test_a_host_gets_its_own_profiles_credentials_alone(region, operator, metadata, role, on_the_host):
     settled(metadata, role)
     other = Metadata(region, NEIGHBOUR)

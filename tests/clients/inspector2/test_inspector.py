@@ -213,6 +213,7 @@ def test_feeds_are_read_as_people_save_them_and_a_wrong_one_changes_nothing(tmp_
     assert vulnerabilities("show") == imported
 
 
+@pytest.mark.smoke("inspector2", "breakwater vulnerabilities")
 def test_hosts_are_scanned_in_the_first_account(session, import_feed):
     first = session.client("inspector2", config=ONCE)
     was_enabled = first.batch_get_account_status()["accounts"][0]["state"]["status"] == "ENABLED"

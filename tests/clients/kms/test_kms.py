@@ -14,6 +14,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding
 from ec2_volumes import temporary_account
 from identities import EVERYWHERE, ONCE, allow, policy
 
+pytestmark = pytest.mark.smoke
+
 CONTEXT = {"purpose": "tests", "table": "orders"}
 
 
@@ -37,6 +39,7 @@ def key(kms):
     end(kms, key)
 
 
+@pytest.mark.smoke("kms")
 def test_what_was_encrypted_opens_with_its_context_alone(kms, key):
     made = kms.encrypt(KeyId=key["KeyId"], Plaintext=b"secret", EncryptionContext=CONTEXT)
     assert made["KeyId"] == key["Arn"] and b"secret" not in made["CiphertextBlob"]

@@ -44,6 +44,7 @@ def begin(region, *words):
     return subprocess.Popen([BREAKWATER, *words], env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
+@pytest.mark.smoke("breakwater kms")
 def test_a_sealed_region_starts_when_enough_operators_give_their_shares(region):
     region.up()
     client = region.dynamodb()

@@ -43,6 +43,7 @@ def metric_sum(cloudwatch, function, metric):
     return sum(point["Sum"] for point in points)
 
 
+@pytest.mark.smoke("lambda")
 def test_a_call_returns_its_result_and_writes_its_output(functions):
     function = functions.create(CONTEXT)
     custom = {"city": "Zürich 東京"}

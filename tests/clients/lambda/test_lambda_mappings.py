@@ -65,6 +65,7 @@ def test_another_account_needs_the_queue_s_consent_and_its_own_function(sources,
         assert function.logs("shared")
 
 
+@pytest.mark.smoke
 def test_messages_are_filtered_and_batched_and_only_failed_ones_return(sources):
     function, journal = sources.recorder("""
         failed = [r for r in event["Records"] if r["messageAttributes"] and r["attributes"]["ApproximateReceiveCount"] == "1"]

@@ -37,6 +37,7 @@ def cloudwatch(session):
     return session.client("cloudwatch", config=ONCE)
 
 
+@pytest.mark.smoke("logs")
 def test_events_are_returned_as_written_and_sequence_tokens_are_ignored(group):
     texts = ["plain", "ä€😀\n\t\"\\\0", " ", "plain"]
     response = group.put_at([(0, text) for text in texts], sequenceToken="outdated")
@@ -100,6 +101,7 @@ def test_the_last_token_is_returned_again_and_later_returns_new_events(group):
     assert messages(group.get_backward(nextToken=newest["nextBackwardToken"])) == ["a", "b"]
 
 
+@pytest.mark.smoke
 def test_pages_merge_overlapping_batches_by_time_and_arrival(group):
     group.create_streams("b1", "b2")
     choose, written = random.Random(1), []
@@ -141,6 +143,7 @@ LINES = [
 ]
 
 
+@pytest.mark.smoke
 def test_filter_patterns_select_events(group):
     group.put(*LINES)
     patterns = {
@@ -267,6 +270,7 @@ def test_aws_logs_tail_follows_a_log_group(group, tmp_path):
     assert [line.split(" ", 1)[1] for line in output.read_text().splitlines()] == ["a ERROR one", "b ERROR two", "a ERROR three"]
 
 
+@pytest.mark.smoke
 def test_an_insights_query_aggregates_several_log_groups(logs, group):
     group.put(*LINES)
     group.put_at([(HOUR_MS, LINES[3])])

@@ -28,6 +28,7 @@ def server(session, rds, instance):
         return None
 
 
+@pytest.mark.smoke("rds")
 def test_programs_find_postgresql_with_the_rights_that_rds_gives(session, rds, instance):
     shown = describe(rds, instance)
     assert (shown["DBInstanceStatus"], shown["MultiAZ"], shown["Engine"]) == ("available", True, "postgres")
@@ -77,6 +78,7 @@ def test_the_standby_takes_over_and_no_acknowledged_commit_is_lost(session, rds,
     assert not set(writer.acknowledged) - kept
 
 
+@pytest.mark.smoke
 def test_without_its_standby_an_instance_goes_on(session, rds, instance):
     ask(session, rds, instance, "CREATE TABLE IF NOT EXISTS alone (n integer)")
     primary, standby = has_standby(rds, instance)

@@ -42,6 +42,7 @@ def assignments(text):
     return dict(line.split("=", 1) for line in text.splitlines())
 
 
+@pytest.mark.smoke("breakwater env")
 def test_env_names_the_profile_and_https_unless_it_is_asked_for_the_key(session, account):
     lines = output(BREAKWATER, "env").splitlines()
     assert lines[0] == "unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN"
@@ -55,6 +56,7 @@ def test_env_names_the_profile_and_https_unless_it_is_asked_for_the_key(session,
     assert output(sys.executable, "-c", IDENTIFY, **CONFLICTING | variables).startswith(f"https {account} ")
 
 
+@pytest.mark.smoke("breakwater run")
 def test_run_gives_a_command_the_key_of_an_account_and_nothing_that_conflicts():
     with temporary_account() as other:
         account = other.client("sts").get_caller_identity()["Account"]
@@ -76,6 +78,7 @@ def test_run_passes_on_arguments_exit_codes_and_signals(tmp_path):
     assert process.returncode == -signal.SIGTERM
 
 
+@pytest.mark.smoke("breakwater doctor")
 def test_doctor_names_what_is_missing_and_fails_only_for_what_is_required(tmp_path_factory):
     folder = tmp_path_factory.mktemp("d")
     # Ubuntu 22.04's versions, of which only the first lines matter here.

@@ -77,6 +77,7 @@ def nodes(spans, name):
     return {node for node, span in spans if span.name == name}
 
 
+@pytest.mark.smoke
 def test_a_write_is_one_trace_over_all_its_nodes(traced):
     collector, region = traced
     dynamodb = region.dynamodb()

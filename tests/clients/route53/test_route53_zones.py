@@ -125,6 +125,7 @@ def test_a_batch_may_be_sent_without_the_final_slash_as_by_the_sdk_for_go(route5
         assert b"<Status>PENDING</Status>" in connection.getresponse().read()
 
 
+@pytest.mark.smoke("route53")
 def test_the_edge_follows_wildcards_cnames_aliases_and_routing_policies(route53, account):
     zone, other = route53.zone(), route53.zone()
     other.create(other.record("far", "A", "192.0.2.7"))

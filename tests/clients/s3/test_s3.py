@@ -46,6 +46,7 @@ def keys(answer):
     return [one["Key"] for one in answer.get("Contents", [])]
 
 
+@pytest.mark.smoke("s3")
 def test_objects_come_back_as_they_were_put(s3, bucket):
     body = os.urandom(3 * MIB + 7)
     put = s3.put_object(
@@ -63,6 +64,7 @@ def test_objects_come_back_as_they_were_put(s3, bucket):
     assert s3.get_object(Bucket=bucket, Key="empty")["Body"].read() == b""
 
 
+@pytest.mark.smoke
 def test_parts_of_an_object_are_read(s3, bucket):
     body = bytes(range(256)) * 8_192
     s3.put_object(Bucket=bucket, Key="k", Body=body)
@@ -75,6 +77,7 @@ def test_parts_of_an_object_are_read(s3, bucket):
     assert error_of(refused) == ("InvalidRange", "The requested range is not satisfiable")
 
 
+@pytest.mark.smoke
 def test_what_is_missing_or_wrong_has_awss_errors(s3, bucket):
     assert outcome(s3.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
     assert outcome(s3.head_object, Bucket=bucket, Key="none") == "404"
@@ -90,6 +93,7 @@ def test_what_is_missing_or_wrong_has_awss_errors(s3, bucket):
     assert "Contents" not in s3.list_objects_v2(Bucket=bucket)
 
 
+@pytest.mark.smoke
 def test_lists_come_in_pages_and_folders(s3, bucket):
     names = ["a", "a/1", "a/2", "b", "b/x/1", "b/x/2", "c d+é", "z"]
     for key in reversed(names):
@@ -107,6 +111,7 @@ def test_lists_come_in_pages_and_folders(s3, bucket):
     assert len(deleted["Deleted"]) == 9 and s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 
 
+@pytest.mark.smoke
 def test_versions_are_kept_and_come_back(s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"before")
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -169,6 +174,7 @@ def test_objects_end_as_the_buckets_rules_say(s3, bucket):
     assert outcome(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == "NoSuchLifecycleConfiguration"
 
 
+@pytest.mark.smoke
 def test_large_objects_travel_in_parts(s3, bucket, tmp_path):
     source, target = tmp_path / "source", tmp_path / "target"
     source.write_bytes(os.urandom(21 * MIB + 3))
@@ -201,6 +207,7 @@ def test_uploads_are_listed_and_given_up(s3, bucket):
     assert outcome(s3.upload_part, **upload, PartNumber=1, Body=b"x") == "NoSuchUpload"
 
 
+@pytest.mark.smoke
 def test_objects_are_copied_with_what_they_have(s3, bucket):
     s3.put_object(Bucket=bucket, Key="from here", Body=b"text", ContentType="text/plain", Metadata={"a": "1"}, Tagging="t=1")
     source = {"Bucket": bucket, "Key": "from here"}
@@ -213,6 +220,7 @@ def test_objects_are_copied_with_what_they_have(s3, bucket):
     assert outcome(s3.copy_object, Bucket=bucket, Key="to", CopySource={**source, "Key": "none"}) == "NoSuchKey"
 
 
+@pytest.mark.smoke
 def test_writes_and_reads_may_depend_on_what_is_there(s3, bucket):
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"1", IfNoneMatch="*")["ETag"]
     assert outcome(s3.put_object, Bucket=bucket, Key="k", Body=b"2", IfNoneMatch="*") == "PreconditionFailed"
@@ -259,6 +267,7 @@ def test_buckets_may_stand_in_the_hosts_name(session, s3, bucket):
     assert urllib.request.urlopen(reached).read() == b"1"
 
 
+@pytest.mark.smoke
 def test_policies_decide_who_may_read(session, s3, iam, bucket):
     s3.put_object(Bucket=bucket, Key="open/1", Body=b"1")
     s3.put_object(Bucket=bucket, Key="closed", Body=b"2")

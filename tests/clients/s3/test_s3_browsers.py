@@ -217,6 +217,7 @@ def test_routes_are_never_served_on_a_subdomain(s3, bucket):
         assert send(s3, "GET", f"/{bucket}/open/a", subdomain).headers["Content-Security-Policy"] == "sandbox"
 
 
+@pytest.mark.smoke("s3control")
 def test_s3_control_changes_a_buckets_tags_even_with_abac(own_account, account):
     s3, control = own_account.client("s3"), own_account.client("s3control")
     with temporary_bucket(s3) as bucket:

@@ -54,6 +54,7 @@ def group(session):
     assert group.name not in [one["GroupName"] for one in group.client.list_schedules()["Schedules"]]
 
 
+@pytest.mark.smoke("scheduler")
 def test_a_schedule_is_created_once_and_fires_when_it_is_enabled(group, new_queue):
     queue = new_queue()
     target = {"Arn": queue.arn}

@@ -8,6 +8,8 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome, until
 from identities import EVERYWHERE, ONCE, allow, policy
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def secrets(session):
@@ -38,6 +40,7 @@ def test_a_secret_is_described_and_read_by_each_of_its_names(secrets, secret):
         Filters=[{"Key": "name", "Values": [secret["Name"][:12]]}]) for one in page["SecretList"])
 
 
+@pytest.mark.smoke("secretsmanager")
 def test_labels_follow_the_versions(secrets, secret):
     second = secrets.put_secret_value(SecretId=secret["ARN"], SecretBinary=b"\x00second")
     assert second["VersionStages"] == ["AWSCURRENT"] and value(secrets, secret) == b"\x00second"

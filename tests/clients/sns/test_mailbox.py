@@ -46,6 +46,7 @@ def visit(url):
         assert response.status == 200
 
 
+@pytest.mark.smoke("breakwater mail")
 def test_the_link_confirms_the_subscription_and_the_command_prints_what_is_published(own):
     sns = own.client("sns")
     topic, request = subscribe(own, "ann@mail.example")

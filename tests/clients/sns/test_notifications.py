@@ -47,6 +47,7 @@ def check_signature(session, message, fields):
         base64.b64decode(message["Signature"]), text.encode(), padding.PKCS1v15(), hashes.SHA256())
 
 
+@pytest.mark.smoke("sns")
 def test_a_message_reaches_those_who_have_confirmed(session, sns, topic, subscriber):
     sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=subscriber.url("/pending"))
     arn = subscribe(sns, topic, subscriber, "/one")
@@ -89,6 +90,7 @@ def test_attributes_are_set_and_cleared_as_terraform_does_it(sns, topic):
     assert "Cannot unsubscribe a subscription that is pending confirmation" in error_of(info)[1]
 
 
+@pytest.mark.smoke
 def test_filters_choose_and_raw_messages_are_bare(sns, topic, subscriber):
     red = {"colour": ["red", {"prefix": "dark"}], "n": [{"numeric": [">", 5]}]}
     subscribe(sns, topic, subscriber, "/red", FilterPolicy=json.dumps(red))

@@ -18,6 +18,7 @@ def entries(*texts):
     return [{"Id": str(number), "MessageBody": text} for number, text in enumerate(texts)]
 
 
+@pytest.mark.smoke("sqs")
 def test_a_message_is_hidden_until_its_timeout_and_gone_after_its_deletion(new_queue):
     queue = new_queue(VisibilityTimeout=600)
     text = ' <a href="&amp;">Köln 🌊\r\n'
@@ -42,6 +43,7 @@ def test_a_messages_delay_replaces_that_of_its_queue(new_queue):
     assert message["Body"] == "soon" and queue.counts() == [0, 1, 1]
 
 
+@pytest.mark.smoke
 def test_a_batch_reports_each_entry(new_queue):
     queue = new_queue()
     sent = queue.call("send_message_batch", Entries=entries("a", "\0", "c"))
@@ -125,6 +127,7 @@ def test_a_missing_queue_has_the_codes_of_both_protocols(session, sqs, new_queue
     assert json.load(response)["__type"] == "com.amazonaws.sqs#QueueDoesNotExist"
 
 
+@pytest.mark.smoke
 def test_a_send_does_not_unlock_a_group_in_flight(new_queue):
     queue = new_queue(**FIFO)
     queue.send("a1", MessageGroupId="a")
@@ -148,6 +151,7 @@ def test_nothing_overtakes_a_message_whose_visibility_was_extended(new_queue):
 
 
 @pytest.mark.parametrize(("scope", "expected"), [("queue", []), ("messageGroup", ["other group"])])
+@pytest.mark.smoke
 def test_deduplication_outlasts_the_message_within_its_scope(new_queue, scope, expected):
     queue = new_queue(FifoQueue=True, DeduplicationScope=scope)
     first = queue.send("first", MessageGroupId="a", MessageDeduplicationId="1")
@@ -210,6 +214,7 @@ def test_two_thousand_long_polls_share_the_messages(session, new_queue):
     assert queue.counts() == [len(polls) - len(received), len(received), 0]
 
 
+@pytest.mark.smoke
 def test_a_dead_letter_moves_away_and_a_task_returns_it(sqs, new_queue):
     dead = new_queue(VisibilityTimeout=0)
     queue = new_queue(VisibilityTimeout=0, RedrivePolicy={"deadLetterTargetArn": dead.arn, "maxReceiveCount": 2})

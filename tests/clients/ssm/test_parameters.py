@@ -9,6 +9,8 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome, until
 from identities import EVERYWHERE, ONCE, allow, policy
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def ssm(session):

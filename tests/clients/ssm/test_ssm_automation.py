@@ -74,6 +74,7 @@ def test_a_wrong_runbook_is_refused_with_its_step(runbooks):
         assert message in str(raised.value)
 
 
+@pytest.mark.smoke
 def test_references_carry_typed_values_between_steps(runbooks, ssm, account, counter, new_parameter):
     stored = f"/automation/{name('stored')}"
     new_parameter(stored, Value="from the store", Type="String")

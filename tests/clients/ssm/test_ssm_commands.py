@@ -52,6 +52,7 @@ def details(ssm, command_id):
     return [invocation["StatusDetails"] for invocation in invocations(ssm, command_id)]
 
 
+@pytest.mark.smoke("ssm")
 def test_a_command_returns_its_output_and_exit_code(fleet, ssm, instance):
     command_id = fleet.send(instance, "echo $AWS_SSM_INSTANCE_ID; echo wrong >&2; exit 3", Comment="first")
     command = fleet.wait_for_command(command_id)

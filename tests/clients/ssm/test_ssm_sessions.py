@@ -57,6 +57,7 @@ def test_a_terminal_passes_on_its_size_ctrl_c_and_the_exit_code(ssm, instance):
     assert ended["Status"] == "Terminated" and ended["EndDate"] >= ended["StartDate"]
 
 
+@pytest.mark.smoke("breakwater shell")
 def test_without_a_terminal_bytes_pass_unchanged(instance):
     result = run_shell(instance.id, b"echo $AWS_REGION >/dev/stdout; echo problem >&2; test -t 0 || exit 3")
     assert (result.returncode, result.stdout, result.stderr) == (3, b"us-east-1\n", b"problem\n")

@@ -49,6 +49,7 @@ def parameter(own, path, tags):
     return own.arn("ssm", f"parameter/{path.lstrip('/')}")
 
 
+@pytest.mark.smoke("resourcegroupstaggingapi")
 def test_filters_select_by_tags_types_and_arns(own, tagging):
     shop, sales, untagged = (
         topic(own, team="shop", tier=""),

@@ -72,6 +72,7 @@ def test_an_instance_has_the_address_and_names_that_the_api_reports(site):
     assert site.stranger.ssh(f"getent hosts {app_name}").returncode != 0
 
 
+@pytest.mark.smoke("ec2")
 def test_the_machine_reaches_a_port_only_while_a_group_allows_it(site):
     address, group = site.web.public_address, site.groups["web"]
     assert greeting(address, 7000) is None
@@ -84,6 +85,7 @@ def test_the_machine_reaches_a_port_only_while_a_group_allows_it(site):
     poll("the port to close", lambda: greeting(address, 7001) is None)
 
 
+@pytest.mark.smoke
 def test_a_rule_that_names_a_group_admits_its_members_across_zones(site):
     rule = group_rule(7000, site.groups["web"])
     assert attempt(site.web, "10.20.2.10", 7000) == TIMED_OUT

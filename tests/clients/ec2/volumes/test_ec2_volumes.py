@@ -34,6 +34,7 @@ def instance(lab):
     return lab.run_instances(1, ZONE)[0].wait_for_state("running")
 
 
+@pytest.mark.smoke
 def test_a_volume_is_created_described_modified_and_deleted(lab, ec2, key):
     tags = [{"Key": "Name", "Value": key}]
     specification = [{"ResourceType": "volume", "Tags": tags}]

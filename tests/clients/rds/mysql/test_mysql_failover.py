@@ -92,6 +92,7 @@ def test_a_lost_host_costs_no_commit_and_no_copy(session, rds, instance, replica
     assert numbers(session, rds, replica) - numbers(session, rds, instance) == {1}
 
 
+@pytest.mark.smoke
 def test_a_reboot_with_and_without_a_failover_loses_nothing(session, rds, instance):
     with Writer(session, rds, instance) as writer:
         for is_forced in (True, False):

@@ -39,6 +39,7 @@ def test_hosts_come_back_after_all_addresses_have_changed(region, stores):
     assert losses(stores) == {}
 
 
+@pytest.mark.smoke("breakwater region")
 def test_only_a_valid_token_admits_a_host(region, tmp_path):
     count, file = len(region.listed()), tmp_path / "token"
     host = region.add("blob", "c9", file)

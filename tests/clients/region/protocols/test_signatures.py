@@ -16,7 +16,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from calls import error_of
 
-pytestmark = pytest.mark.uses("dynamodb")
+pytestmark = [pytest.mark.smoke, pytest.mark.uses("dynamodb")]
 
 
 def post(url, headers, body=b"{}"):

@@ -111,6 +111,7 @@ class Page(html.parser.HTMLParser):
         self.text += data
 
 
+@pytest.mark.smoke("breakwater rehearse")
 def test_an_exceeded_limit_is_reported_as_text_in_all_three_reports(rehearsal_account, tmp_path):
     dynamodb = rehearsal_account.client("dynamodb", config=Config(retries={"total_max_attempts": 1}))
     dynamodb.create_table(**TABLE)

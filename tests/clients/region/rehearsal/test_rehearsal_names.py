@@ -114,6 +114,7 @@ def balancer_name(account):
     return account.client("elbv2").describe_load_balancers(Names=["web"])["LoadBalancers"][0]["DNSName"]
 
 
+@pytest.mark.smoke("breakwater with-names")
 def test_the_wrapper_becomes_the_command_and_leaves_nothing_behind(rehearsal_account, tmp_path):
     account, before = rehearsal_account, pathlib.Path("/etc/hosts").read_bytes()
     environment = os.environ | {"TMPDIR": str(tmp_path)}
