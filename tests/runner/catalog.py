@@ -30,7 +30,7 @@ class Part:
 
 
 # They run while the code compiles, and their failure ends the run.
-CHECKS = ("format", "lints", "dependencies", "features")
+CHECKS = ("format", "lints", "dependencies")
 END_TO_END = {
     "histories": Part(uses=("dynamodb",)),
     "clients": Part(),
@@ -62,7 +62,9 @@ END_TO_END = {
 }
 # Their steps pass arguments on to pytest.
 PARTS_WITH_MARKERS = ("clients", "console", "manual", "plugin", "observability")
-PARTS = (*CHECKS, "units", "benchmarks", *END_TO_END, "share")
+# They need no region.
+CARGO_PARTS = ("units", "features", "benchmarks")
+PARTS = (*CHECKS, *CARGO_PARTS, *END_TO_END, "share")
 
 
 @dataclass
@@ -84,7 +86,7 @@ def read(file: str) -> str:
 
 def markers_in(source: str) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
-    for name, arguments in re.findall(r"pytest\.mark\.(\w+)(\([^)]*)?", source):
+    for name, arguments in re.findall(r"pytest\.mark\.(\w+)(?=(\([^)]*)?)", source):
         found.setdefault(name, []).extend(re.findall(r'"([^"]*)"', arguments))
     return found
 

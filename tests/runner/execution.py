@@ -23,10 +23,15 @@ STEP = catalog.ROOT / "tests/runner/step"
 SUPERVISE = catalog.ROOT / "tests/runner/supervise.py"
 SKIPPED_STATUS = 3
 POLL_INTERVAL_S = 0.1
-# pytest's line of dots shows a failure before its summary does.
-FAILURE_IN_PROGRESS = re.compile(r"^[.sxEF]*[EF][.sxEF]*( +\[|$)", re.MULTILINE)
+# How a job that is still running shows a failure: pytest's line of dots, Node.js's runner, and a script that is cleaning up.
+FAILURE_IN_PROGRESS = re.compile(r"^([.sxEF]*[EF][.sxEF]*( +\[|$)| *not ok |✖ |failed[;:])", re.MULTILINE)
+# pytest reports files that it couldn't import only when it ends.
+FAILURE_IN_SUMMARY = re.compile(r"^(FAILED|ERROR) \S+\.py", re.MULTILINE)
 # What a job is expected to take until it has passed in this target folder.
-ESTIMATE_S = 10 * 60
+ESTIMATE_S, PREPARATION_ESTIMATE_S = 10 * 60, 3 * 60
+PREPARATIONS = ("programs", "set-up", "instance-images", "database-engines", "function-runtimes")
+# A job that is stopped for lack of time has hung if it has overrun by so much.
+OVERRUN_S_MAX = 10 * 60
 # Each concurrent job has a lane: its region's name and port offset, and the first offset of the regions that its tests start.
 # A region takes 820 ports, and its name selects its loopback network, so both differ. tests/upgrade has the offset 6000.
 LANE_VARIABLES = ("BREAKWATER_TEST_NAME", "BREAKWATER_TEST_OFFSET", "BREAKWATER_OWN_OFFSET")
@@ -83,7 +88,7 @@ class Runner:
         self.stopping.set()
 
     def estimate_s(self, job: Job) -> float:
-        return self.durations.get(key_of(job), ESTIMATE_S)
+        return self.durations.get(key_of(job), PREPARATION_ESTIMATE_S if job.step in PREPARATIONS else ESTIMATE_S)
 
     def save_durations(self) -> None:
         temporary = self.durations_file.with_suffix(f".{os.getpid()}")
@@ -121,11 +126,12 @@ class Runner:
                 if self.stopping.wait(POLL_INTERVAL_S):
                     outcome = "stopped"
                     break
+                is_late = time.monotonic() > self.deadline
                 if process.poll() is not None:
                     outcome = self.outcome_of(job, process.returncode)
-                elif time.monotonic() > self.deadline:
+                elif is_late and time.monotonic() - started < self.estimate_s(job) + OVERRUN_S_MAX:
                     outcome = "failed" if FAILURE_IN_PROGRESS.search(log.read_text(errors="replace")) else "omitted"
-                elif self.is_hung(job, log):
+                elif is_late or self.is_hung(job, log):
                     processes = "\n".join(process_tree(process.pid))
                     print(f"\n{HUNG} These processes were running:\n{processes}", file=writer, flush=True)
                     outcome = "failed"
@@ -133,6 +139,8 @@ class Runner:
                     print(reader.read(), end="")
             process.terminate()
             process.wait()
+            if outcome == "omitted" and FAILURE_IN_SUMMARY.search(log.read_text(errors="replace")):
+                outcome = "failed"
             # The end of a stopped job's log only says where it was interrupted.
             self.announce(f"{outcome}: {job.name}", "" if outcome in ("stopped", "omitted") else reader.read())
         self.results.append(Result(job.name, outcome, time.monotonic() - started, log))

@@ -23,7 +23,7 @@ RETRIES_MAX = 8
 # The longest test of a share, test_runbook_story.py, prints nothing for 11 minutes on a slow machine.
 SILENCE_S_MAX = 25 * 60
 # Of a budget, so much is left for stopping the jobs that overrun.
-CLEANUP_S = 60
+CLEANUP_S = 90
 
 
 def regular_expression(text: str) -> re.Pattern[str]:
@@ -104,14 +104,14 @@ def downloads(jobs: list[Job], is_long: bool) -> list[Job]:
 def prepare(runner: Runner, chosen: Plan, is_long: bool) -> None:
     """Checks, installs and compiles. Tests start afterwards, so that the compiler doesn't starve their regions."""
     checks = [job for job in chosen.jobs if job.step in catalog.CHECKS]
-    end_to_end = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, "units", "benchmarks")]
+    end_to_end = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, *catalog.CARGO_PARTS)]
     steps = sorted({job.step for job in end_to_end} | {"all" for job in end_to_end if job.markers != plan.SMOKE})
     programs = [Job("compile programs", "programs", tuple(steps))] if steps else []
     set_up = [Job("install packages", "set-up", tuple(steps))] if steps else []
-    runner.run_until_failure(programs, checks + set_up)
     test_programs = [Job("clippy, and compile tests", "clippy", chosen.packages)] if chosen.packages else []
-    test_programs += [job for job in chosen.jobs if job.step == "benchmarks"]
-    runner.run_until_failure(test_programs, downloads(end_to_end, is_long))
+    runner.run_until_failure(programs)
+    # Installations mostly wait for the network.
+    runner.run_until_failure(test_programs, checks, set_up + downloads(end_to_end, is_long))
 
 
 def retry(runner: Runner, deferred: pathlib.Path) -> list[str]:
@@ -150,7 +150,7 @@ def execute(chosen: Plan, options: argparse.Namespace) -> int:
     prepare(runner, chosen, options.long)
     if not (options.long or options.parts):
         runner.silence_s_max = SILENCE_S_MAX
-    tests = [job for job in chosen.jobs if job.step not in (*catalog.CHECKS, "benchmarks")]
+    tests = [job for job in chosen.jobs if job.step not in catalog.CHECKS]
     if not options.rest:
         # The longest jobs start first, so that no lane is busy long after the others.
         tests.sort(key=lambda job: (job.is_alone, -runner.estimate_s(job)))

@@ -15,8 +15,8 @@ import time
 
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 POLL_INTERVAL_S = 0.05
-# How long a job may take to remove its regions, and then how long its processes may take to exit after each signal.
-CLEANUP_TIMEOUT_S = float(os.environ.get("BREAKWATER_CLEANUP_TIMEOUT", "20"))
+# How long a job may take to remove its regions. What it leaves has a quarter of that to exit after each signal.
+CLEANUP_TIMEOUT_S = float(os.environ.get("BREAKWATER_CLEANUP_TIMEOUT", "60"))
 
 
 def children_of(pid: int) -> list[int]:
@@ -49,7 +49,7 @@ def reap() -> dict[int, int]:
 
 def stop_descendants(number: int) -> None:
     """A process can appear after a signal was sent, as the orphan of one that received it."""
-    deadline = time.monotonic() + CLEANUP_TIMEOUT_S
+    deadline = time.monotonic() + CLEANUP_TIMEOUT_S / 4
     signalled: set[int] = set()
     while (children := set(children_of(os.getpid()))) and time.monotonic() < deadline:
         for child in children - signalled:
@@ -76,6 +76,8 @@ def main() -> int:
             if signal.SIGINT not in received:
                 signal_tree(job, signal.SIGINT)
         time.sleep(POLL_INTERVAL_S)
+    if status is None:
+        signal_tree(job, signal.SIGTERM)
     stop_descendants(signal.SIGTERM)
     stop_descendants(signal.SIGKILL)
     return 1 if status is None or status < 0 else status

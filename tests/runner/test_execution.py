@@ -35,6 +35,19 @@ def expecting(runner, seconds, expected):
     return expected
 
 
+def run_until_began(runner, started):
+    """The budget ends when the job has opened the pipe `began` and closed it again. Returns the job's outcome."""
+    os.mkfifo(runner.logs / "began")
+    running = threading.Thread(target=runner.run_all, args=([started], [{}]))
+    running.start()
+    try:
+        subprocess.run(["cat", runner.logs / "began"], check=True, timeout=60)
+    finally:
+        runner.deadline = 0
+        running.join()
+    return outcomes(runner)[started.name]
+
+
 def is_running(file):
     return pathlib.Path("/proc", file.read_text().strip()).exists()
 
@@ -66,18 +79,25 @@ def test_a_job_that_runs_alone_keeps_its_time_from_later_jobs(runner):
     assert [result.name for result in runner.results if result.outcome == "passed"] == ["earlier", "short", "alone"]
 
 
-@pytest.mark.parametrize(("progress", "outcome"), [("..s.", "omitted"), ("..F.", "failed")])
-def test_a_job_that_overruns_the_budget_is_stopped_and_hides_no_failure(runner, progress, outcome):
-    runner.deadline = time.monotonic() + 3
-    runner.run_all([expecting(runner, 0, job("long", f"printf {progress}; exec sleep 600"))], [{}])
-    assert outcomes(runner) == {"long": outcome}
+@pytest.mark.parametrize(("before", "outcome"), [
+    ("printf ..s.", "omitted"), ("trap 'echo failed: interrupted' INT", "omitted"),
+    ("printf ..F.", "failed"), ("echo 'not ok 1'", "failed"), ("echo 'failed; logs are kept'", "failed"),
+    ("trap 'echo ERROR test_a.py' INT", "failed"),
+])
+def test_a_job_that_overruns_the_budget_is_stopped_and_hides_no_failure(runner, before, outcome):
+    assert run_until_began(runner, job("long", f"{before}; sh -c ': >began; exec sleep 600'")) == outcome
+
+
+def test_a_job_that_overruns_by_far_has_hung(runner):
+    stuck = expecting(runner, -execution.OVERRUN_S_MAX, job("stuck", ": >began; exec sleep 600"))
+    assert run_until_began(runner, stuck) == "failed"
 
 
 def test_without_time_for_a_preparation_every_test_is_left_out(runner):
     runner.deadline = time.monotonic() + 100
-    runner.run_until_failure([job("download", "true")])
+    runner.run_until_failure([job("set-up", "true")])
     runner.run_all([expecting(runner, 1, job("test", "true"))], [{}])
-    assert outcomes(runner) == {"download": "omitted", "test": "omitted"}
+    assert outcomes(runner) == {"set-up": "omitted", "test": "omitted"}
 
 
 def test_the_next_run_knows_how_long_a_job_took(runner, tmp_path):

@@ -101,6 +101,13 @@ def test_each_slow_test_names_one_function_and_leaves_another():
         assert len(slow) < len(tests), f"{file}: mark the whole file as slow"
 
 
+def test_markers_are_found_on_parameters_too():
+    for file in catalog.tests_of("clients") + catalog.tests_of("console"):
+        for name in "smoke", "slow", "long", "alone", "uses":
+            assert (name in catalog.markers_of(file).of_any) == (f"mark.{name}" in catalog.read(file)), file
+    assert "zone_loss" in contents(plan.smoke())
+
+
 def test_the_catalog_names_only_what_exists():
     services = changes.services("built-on")
     assert set().union(*services.values()) <= services.keys()

@@ -1,8 +1,8 @@
 //! Reads and writes a sparse raw image in chunks.
 
 use super::blocking;
-use super::chunks::CHUNK_BYTES;
 use anyhow::{Context, Result, ensure};
+use breakwater_snapshot_chunks::CHUNK_BYTES;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use std::fs::File;

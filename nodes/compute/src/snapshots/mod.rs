@@ -3,7 +3,6 @@
 //! The [`writer`] cuts an image into chunks and stores those that its bases lack, and the [`reader`] gets them back.
 //! Both hold at most a few packs and segments in memory, whatever the size of the volume.
 
-mod chunks;
 pub mod image;
 mod reader;
 mod remote;
@@ -18,7 +17,7 @@ use breakwater_compute_contract::Failure;
 use breakwater_compute_contract::snapshots::{NO_VOLUME, Snapshot, SnapshotAction, UploadPlan};
 use breakwater_compute_contract::volumes::Volume;
 use breakwater_metrics::{MetricName, Unit};
-use chunks::{Codec, SEGMENT_BYTES};
+use breakwater_snapshot_chunks::{Codec, SEGMENT_BYTES};
 use image::Image;
 use remote::ControlRemote;
 use std::collections::HashSet;

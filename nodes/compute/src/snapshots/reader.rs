@@ -1,12 +1,12 @@
 //! Reads a completed snapshot.
 
 use super::blocking;
-use super::chunks::{CHUNK_BYTES, Codec, SEGMENT_BYTES, Segment};
 use super::image::Image;
 use super::remote::Remote;
 use anyhow::{Context, Result, anyhow};
 use breakwater_compute_contract::snapshots::{ChunkRef, Manifest};
 use breakwater_meta::records::from_stored;
+use breakwater_snapshot_chunks::{CHUNK_BYTES, Codec, SEGMENT_BYTES, Segment};
 
 /// Bounds the plaintext of one read, since chunks may be highly compressed.
 const RUN_CHUNKS_MAX: usize = 32;

@@ -1,11 +1,11 @@
 //! A snapshot's storage, which a host reaches through control nodes.
 
-use super::chunks::Codec;
 use super::reader::Reader;
 use crate::host::Host;
 use anyhow::Result;
 use breakwater_compute_contract::ControlRequest;
 use breakwater_compute_contract::snapshots::{OpenSnapshot, PackId, SnapshotAction, SnapshotRequest};
+use breakwater_snapshot_chunks::Codec;
 use breakwater_types::AccountId;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;

@@ -1,12 +1,12 @@
 //! Uploads and restores against storage in memory.
 
-use super::chunks::{CHUNK_BYTES, Codec, SEGMENT_BYTES, Segment};
 use super::image::Image;
 use super::reader::Reader;
 use super::remote::Remote;
 use super::writer::{Uploaded, Writer};
 use anyhow::{Context, Result};
 use breakwater_compute_contract::snapshots::{ChunkRef, PACK_BYTES_MAX, PackId};
+use breakwater_snapshot_chunks::{CHUNK_BYTES, Codec, SEGMENT_BYTES, Segment};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;

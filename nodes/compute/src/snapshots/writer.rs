@@ -4,13 +4,13 @@
 //! or moved a little, and needs no index of the whole volume.
 
 use super::blocking;
-use super::chunks::{CHUNK_BYTES, Codec, Hash, SEGMENT_BYTES, Segment};
 use super::image::Image;
 use super::reader::{Reader, runs};
 use super::remote::Remote;
 use anyhow::{Result, anyhow};
 use breakwater_compute_contract::snapshots::{ChunkRef, Manifest, PACK_BYTES_MAX, PackId};
 use breakwater_meta::records::to_stored;
+use breakwater_snapshot_chunks::{CHUNK_BYTES, Codec, Hash, SEGMENT_BYTES, Segment};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,8 +1,7 @@
-//! What manages S3: its list of operations, its tasks and its resource types. No request for an object passes through this
-//! package, so it is compiled without optimization.
+//! What manages S3: its list of operations, its tasks and its resource types. It is compiled without optimization.
 //!
-//! The operations on buckets are defined beside the settings that they change, in `breakwater_s3`. They are generic or
-//! async, so they are compiled here, where they are listed.
+//! All operations are defined in `breakwater_s3`, beside the settings that they change. They are generic or async, so each
+//! is compiled where it is listed: those that put, get, list and delete objects there, and the others here.
 
 mod account_cleanup;
 mod resource_types;

@@ -1,4 +1,4 @@
-//! The stored form of chunks and segments.
+//! The stored form of chunks and segments. Every byte of a snapshot passes through this package, so it is optimized.
 //!
 //! A chunk is `encoding (1) | plaintext or LZ4 block`. With a data key, that is sealed with AES-256-GCM as
 //! `ciphertext | tag (16) | nonce (12)`, and hashes are HMACs, so that they don't confirm a guess at the contents.
