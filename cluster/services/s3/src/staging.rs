@@ -189,7 +189,7 @@ pub fn renewed(call: &Call) -> Call {
 
 impl Context {
     /// Reads, verifies and encrypts contents. The call's deadline doesn't apply: continue with [`renewed`].
-    pub(crate) async fn stage(
+    pub async fn stage(
         self: &Arc<Self>,
         call: &Call,
         account: &AccountId,
@@ -275,7 +275,7 @@ impl Context {
 
     /// Commits a plan whose records refer to the staged contents. Returns false if a comparison failed.
     #[boxed]
-    pub(crate) async fn commit_staged(
+    pub async fn commit_staged(
         &self,
         call: &Call,
         account: &AccountId,
