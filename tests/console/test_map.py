@@ -105,7 +105,7 @@ def same_timeline(own, page):
     return wait_for("one timeline", lambda: (found := timelines())[0] == found[1] == found[2] and found[0][::-1])
 
 
-@pytest.mark.smoke
+@pytest.mark.smoke("breakwater console")
 def test_a_zone_is_killed_by_its_button_under_load(own, shop, open_map):
     page, (table, database) = open_map(), shop
     page.until_healthy()

@@ -81,7 +81,7 @@ def put(db, table, pk, sk, **more):
     db.put_item(TableName=table, Item={"pk": {"S": pk}, "sk": {"N": str(sk)}, **more})
 
 
-@pytest.mark.smoke("dax")
+@pytest.mark.smoke
 def test_items_of_all_types_come_back(db, table, key):
     item = {
         "pk": {"S": key}, "sk": {"N": "-1.5"}, "text": {"S": "ä\n\"'"}, "number": {"N": "12345678901234567890.123456789"},
@@ -190,7 +190,7 @@ def test_errors_are_dynamodbs(db, table):
                 ExpressionAttributeValues={":a": {"S": "a"}, ":b": {"N": "1"}}) == "ValidationException"
 
 
-@pytest.mark.smoke
+@pytest.mark.smoke("dax")
 def test_items_are_answered_from_memory_until_they_are_written(dynamodb, through, table, key):
     item = {"pk": {"S": key}, "sk": {"N": "1"}}
 

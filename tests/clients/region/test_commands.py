@@ -5,13 +5,12 @@ import pathlib
 import shutil
 import subprocess
 import tomllib
-import urllib.request
 
 import pytest
 from lambda_lab import PYTHON
 from own_region import BREAKWATER, OwnRegion, all_keys, create, load, retried, wait_for
 
-pytestmark = [pytest.mark.uses("console", "dynamodb", "ec2", "lambda"), pytest.mark.no_retry]
+pytestmark = [pytest.mark.uses("dynamodb", "ec2", "lambda"), pytest.mark.no_retry]
 
 KEYS = {f"key-{number}" for number in range(100)}
 
@@ -53,14 +52,6 @@ def test_a_backup_brings_back_a_wiped_region(region):
 @pytest.mark.smoke("breakwater logs")
 def test_the_log_of_a_host_is_printed(region):
     assert "ready" in region.run("logs", "dynamo-node-a1")
-
-
-@pytest.mark.smoke("breakwater console")
-def test_a_link_signs_in_to_the_console(region):
-    [link] = [word for word in region.run("console").split() if word.startswith("http")]
-    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
-    with browser.open(link, timeout=60) as page:
-        assert "administrator" in page.read().decode()
 
 
 @pytest.mark.smoke("breakwater upgrade")
@@ -140,7 +131,8 @@ def test_manual_pages_and_completions_are_written(tmp_path):
 @pytest.mark.smoke("breakwater image")
 def test_the_base_image_is_built_once():
     first, second = (subprocess.check_output([BREAKWATER, "image", "build"], text=True).strip() for _ in range(2))
-    assert first == second and any(pathlib.Path(first).iterdir())
+    assert first == second
+    assert "Type: regular" in subprocess.check_output(["/sbin/debugfs", "-R", "stat /bin/bash", first], text=True)
 
 
 @pytest.mark.smoke("breakwater runtime")
