@@ -172,7 +172,7 @@ need_in_venv() (
   python3 -c 'import ensurepip' 2>/dev/null || need_packages python3 python3-venv
   say "installing the packages of tests/clients/$1 into .venv"
   [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-  "$venv/bin/pip" install -q --no-compile --disable-pip-version-check -r "$here/tests/clients/$1"
+  "$venv/bin/pip" install -q --disable-pip-version-check -r "$here/tests/clients/$1"
   cp "$here/tests/clients/$1" "$venv"
 )
 

@@ -7,6 +7,8 @@ import re
 import sys
 from typing import Any
 
+# The responses of later releases need no correction.
+CORRECTED = ("2dc83e7", "e9a2e3e", "fb74951")
 # What AWS returns of a subscription's delivery policy besides its retries.
 DELIVERY_DEFAULTS = {
     "sicklyRetryPolicy": None,
@@ -38,4 +40,6 @@ def correct(value: Any, name: str = "") -> Any:
 
 
 if __name__ == "__main__":
-    print(json.dumps(correct(json.loads(pathlib.Path(sys.argv[1]).read_text()))))
+    path = pathlib.Path(sys.argv[1])
+    facts = json.loads(path.read_text())
+    print(json.dumps(correct(facts) if path.stem in CORRECTED else facts))

@@ -4,7 +4,7 @@ import pytest
 from calls import make_table, until
 from identities import ONCE, name
 
-pytestmark = pytest.mark.uses("autoscaling", "dynamodb")
+pytestmark = [pytest.mark.smoke, pytest.mark.uses("autoscaling", "dynamodb")]
 
 
 @pytest.fixture(scope="module")

@@ -8,6 +8,8 @@ from boto3.dynamodb.conditions import Attr, Key
 from botocore.exceptions import ClientError
 from calls import error_of, until
 
+pytestmark = pytest.mark.smoke
+
 
 def index(name, keys, projection="ALL", **more):
     kinds = ["HASH", "RANGE"]
@@ -47,7 +49,7 @@ def table(session):
             **{"BillingMode": "PAY_PER_REQUEST", **more},
         )
         made.append(table)
-        table.wait_until_exists()
+        table.wait_until_exists(WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
         return table
 
     yield make
@@ -55,7 +57,6 @@ def table(session):
         one.delete()
 
 
-@pytest.mark.smoke
 def test_a_shop_in_one_table(table):
     """Three indexes over one table, as single-table designs have them: by customer, by state, by product."""
     shop = table(

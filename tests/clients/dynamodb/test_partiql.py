@@ -8,6 +8,8 @@ from botocore.exceptions import ClientError
 from calls import error_of, make_table, outcome, until
 from identities import ONCE, allow, policy, settles
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def table(dynamodb):
@@ -137,7 +139,6 @@ def test_a_token_is_good_for_its_statement_alone(dynamodb, table, range_table):
     assert refused(dynamodb, f'SELECT * FROM "{table}"', NextToken="AAAA") == ("ValidationException", "Invalid NextToken")
 
 
-@pytest.mark.smoke
 def test_insert_update_delete(dynamodb, run, hash_table, key):
     table = f'"{hash_table}"'
     insert = f"INSERT INTO {table} VALUE {{'pk': ?, 'n': 1, 'l': [1, 'a'], 's': <<'x'>>, 'm': {{'k': null}}}}"

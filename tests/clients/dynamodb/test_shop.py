@@ -25,7 +25,7 @@ class Shop:
             AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in names],
             GlobalSecondaryIndexes=[index("gs1"), index("gs2", "KEYS_ONLY"), index("gs3")],
         )
-        self.table.wait_until_exists()
+        self.table.wait_until_exists(WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
 
     def register(self, customer, email):
         """An email belongs to one customer: a second item takes care of it."""

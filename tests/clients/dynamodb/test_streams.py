@@ -8,6 +8,8 @@ from botocore.exceptions import ClientError
 from calls import error_of, make_table, until
 from stream_readers import Reader
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def streams(session):

@@ -4,6 +4,8 @@ import pytest
 from botocore.exceptions import ClientError
 from calls import error_of, make_table, until
 
+pytestmark = pytest.mark.smoke
+
 NAME_BYTES_MAX = 65_535
 ONE = {"N": "1"}
 MISMATCH = "The provided key element does not match the schema"

@@ -9,7 +9,7 @@ from botocore.exceptions import ClientError
 from calls import error_of, make_table, outcome, until
 from identities import Person, allow, name, policy, settles
 
-pytestmark = pytest.mark.uses("dynamodb")
+pytestmark = [pytest.mark.smoke, pytest.mark.uses("dynamodb")]
 
 
 def statement(**elements):

@@ -7,6 +7,8 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome
 from identities import Person, allow, name, policy, settles
 
+pytestmark = pytest.mark.smoke
+
 TABLE = "arn:aws:dynamodb:us-east-1:111122223333:table/t"
 
 

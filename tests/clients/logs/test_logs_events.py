@@ -16,7 +16,7 @@ from calls import outcome, until
 from identities import ONCE, name
 from logs_lab import DAY_MS, HOUR_MS, INVALID, NOT_FOUND, TIMEOUT_S, log_group, messages, now_ms, run_query
 
-pytestmark = pytest.mark.uses("cloudwatch")
+pytestmark = [pytest.mark.smoke, pytest.mark.uses("cloudwatch")]
 
 BATCH_BYTES_MAX, EVENT_BYTES = 1 << 20, 26
 
@@ -101,7 +101,6 @@ def test_the_last_token_is_returned_again_and_later_returns_new_events(group):
     assert messages(group.get_backward(nextToken=newest["nextBackwardToken"])) == ["a", "b"]
 
 
-@pytest.mark.smoke
 def test_pages_merge_overlapping_batches_by_time_and_arrival(group):
     group.create_streams("b1", "b2")
     choose, written = random.Random(1), []
@@ -143,7 +142,6 @@ LINES = [
 ]
 
 
-@pytest.mark.smoke
 def test_filter_patterns_select_events(group):
     group.put(*LINES)
     patterns = {
@@ -270,7 +268,6 @@ def test_aws_logs_tail_follows_a_log_group(group, tmp_path):
     assert [line.split(" ", 1)[1] for line in output.read_text().splitlines()] == ["a ERROR one", "b ERROR two", "a ERROR three"]
 
 
-@pytest.mark.smoke
 def test_an_insights_query_aggregates_several_log_groups(logs, group):
     group.put(*LINES)
     group.put_at([(HOUR_MS, LINES[3])])

@@ -5,6 +5,8 @@ from buckets import temporary_bucket
 from calls import outcome
 from identities import ONCE
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def s3(session):

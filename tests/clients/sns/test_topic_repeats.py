@@ -5,6 +5,8 @@ from calls import outcome
 from identities import ONCE, name
 from subscribers import Subscriber
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture(scope="module")
 def sns(session):

@@ -10,6 +10,8 @@ import pytest
 from calls import until
 from sqs_lab import INVALID, LEGACY, NO_QUEUE, TIMEOUT_S, SignedRequest, bodies, json_request, long_polls, read_json
 
+pytestmark = pytest.mark.smoke
+
 MIB = 1 << 20
 FIFO = {"FifoQueue": True, "ContentBasedDeduplication": True, "VisibilityTimeout": 600}
 
@@ -43,7 +45,6 @@ def test_a_messages_delay_replaces_that_of_its_queue(new_queue):
     assert message["Body"] == "soon" and queue.counts() == [0, 1, 1]
 
 
-@pytest.mark.smoke
 def test_a_batch_reports_each_entry(new_queue):
     queue = new_queue()
     sent = queue.call("send_message_batch", Entries=entries("a", "\0", "c"))
@@ -127,7 +128,6 @@ def test_a_missing_queue_has_the_codes_of_both_protocols(session, sqs, new_queue
     assert json.load(response)["__type"] == "com.amazonaws.sqs#QueueDoesNotExist"
 
 
-@pytest.mark.smoke
 def test_a_send_does_not_unlock_a_group_in_flight(new_queue):
     queue = new_queue(**FIFO)
     queue.send("a1", MessageGroupId="a")
@@ -151,7 +151,6 @@ def test_nothing_overtakes_a_message_whose_visibility_was_extended(new_queue):
 
 
 @pytest.mark.parametrize(("scope", "expected"), [("queue", []), ("messageGroup", ["other group"])])
-@pytest.mark.smoke
 def test_deduplication_outlasts_the_message_within_its_scope(new_queue, scope, expected):
     queue = new_queue(FifoQueue=True, DeduplicationScope=scope)
     first = queue.send("first", MessageGroupId="a", MessageDeduplicationId="1")
@@ -214,7 +213,6 @@ def test_two_thousand_long_polls_share_the_messages(session, new_queue):
     assert queue.counts() == [len(polls) - len(received), len(received), 0]
 
 
-@pytest.mark.smoke
 def test_a_dead_letter_moves_away_and_a_task_returns_it(sqs, new_queue):
     dead = new_queue(VisibilityTimeout=0)
     queue = new_queue(VisibilityTimeout=0, RedrivePolicy={"deadLetterTargetArn": dead.arn, "maxReceiveCount": 2})

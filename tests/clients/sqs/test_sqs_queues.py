@@ -7,7 +7,7 @@ from calls import outcome, until
 from identities import allow, policy, settles
 from sqs_lab import INVALID, LEGACY, NO_QUEUE, Queue, bodies
 
-pytestmark = pytest.mark.uses("cloudwatch", "tagging")
+pytestmark = [pytest.mark.smoke, pytest.mark.uses("cloudwatch", "tagging")]
 
 
 def test_a_queue_is_created_changed_purged_and_deleted(sqs, new_queue, account):

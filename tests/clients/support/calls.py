@@ -5,7 +5,7 @@ import time
 import uuid
 
 from botocore.exceptions import ClientError
-from own_region import BREAKWATER
+from own_region import BREAKWATER, pause
 
 
 def outcome(call, **arguments):
@@ -39,7 +39,7 @@ def until(read, there, seconds=10):
         if there(answer):
             return answer
         assert time.monotonic() < end, f"still not there after {seconds} s: {str(answer)[:200]}"
-        time.sleep(0.02)
+        pause(end, seconds, 0.02)
 
 
 def error_of(info):

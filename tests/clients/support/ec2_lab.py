@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from calls import chaos, outcome
 from identities import name
-from own_region import retried
+from own_region import pause, retried
 
 T = TypeVar("T")
 
@@ -49,7 +49,7 @@ def poll(what: str, read: Callable[[], T | None], timeout_s: float = TIMEOUT_S) 
     deadline = time.monotonic() + timeout_s
     while not (value := read()):
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
+        pause(deadline, timeout_s, 0.1)
     return value
 
 

@@ -21,6 +21,12 @@ FIRST_OFFSET = int(os.environ.get("BREAKWATER_OWN_OFFSET", "14100"))
 PATIENCE = 90
 
 
+def pause(deadline, seconds, shortest_s):
+    """Sleeps between two polls. They become rarer as a wait goes on, because each takes CPU time from what it waits for."""
+    waited_s = seconds - (deadline - time.monotonic())
+    time.sleep(min(max(shortest_s, waited_s / 10), 0.5))
+
+
 def wait_for(what, look, seconds=PATIENCE):
     deadline = time.monotonic() + seconds
     while True:
@@ -28,7 +34,7 @@ def wait_for(what, look, seconds=PATIENCE):
         if found:
             return found
         assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.1)
+        pause(deadline, seconds, 0.1)
 
 
 def free_offset():

@@ -80,7 +80,7 @@ def test_a_zone_is_lost_in_the_middle_of_a_load(session, zone, fault, undo):
         ],
         BillingMode="PAY_PER_REQUEST",
     )
-    table.wait_until_exists()
+    table.wait_until_exists(WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
     items = subdivisions()
     assert len(items) == 5127
     lost = []
