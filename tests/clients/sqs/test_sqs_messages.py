@@ -10,8 +10,6 @@ import pytest
 from calls import until
 from sqs_lab import INVALID, LEGACY, NO_QUEUE, TIMEOUT_S, SignedRequest, bodies, json_request, long_polls, read_json
 
-pytestmark = pytest.mark.smoke
-
 MIB = 1 << 20
 FIFO = {"FifoQueue": True, "ContentBasedDeduplication": True, "VisibilityTimeout": 600}
 
@@ -35,6 +33,7 @@ def test_a_message_is_hidden_until_its_timeout_and_gone_after_its_deletion(new_q
     assert queue.delete(second) == "OK" and queue.counts() == [0, 0, 0]
 
 
+@pytest.mark.smoke
 def test_a_messages_delay_replaces_that_of_its_queue(new_queue):
     queue = new_queue(DelaySeconds=900)
     queue.send("late")
@@ -45,6 +44,14 @@ def test_a_messages_delay_replaces_that_of_its_queue(new_queue):
     assert message["Body"] == "soon" and queue.counts() == [0, 1, 1]
 
 
+@pytest.mark.smoke
+def test_a_receive_waits_as_long_as_its_queue_says(new_queue):
+    queue = new_queue(ReceiveMessageWaitTimeSeconds=15)
+    queue.send("delayed", DelaySeconds=2)
+    assert bodies(queue.receive()) == ["delayed"]
+
+
+@pytest.mark.smoke
 def test_a_batch_reports_each_entry(new_queue):
     queue = new_queue()
     sent = queue.call("send_message_batch", Entries=entries("a", "\0", "c"))
@@ -78,6 +85,7 @@ def test_requests_beyond_the_limits_are_refused(new_queue):
     assert [text == largest for text in bodies(queue.receive())] == [True] * 10
 
 
+@pytest.mark.smoke
 def test_a_message_without_attributes_has_neither_the_member_nor_its_checksum(session, new_queue):
     queue = new_queue()
     sent = read_json(json_request(session, queue, "SendMessage", MessageBody="a", MessageAttributes={}).send())
@@ -96,6 +104,7 @@ def checksum(attributes):
     return digest.hexdigest()
 
 
+@pytest.mark.smoke
 def test_the_checksum_covers_custom_types_and_only_the_returned_attributes(new_queue):
     queue = new_queue(VisibilityTimeout=0)
     order = {
@@ -109,6 +118,7 @@ def test_the_checksum_covers_custom_types_and_only_the_returned_attributes(new_q
         assert (message["MessageAttributes"], message["MD5OfMessageAttributes"]) == (expected, checksum(expected))
 
 
+@pytest.mark.smoke
 def test_a_malformed_handle_fails_and_an_outdated_one_succeeds(new_queue):
     queue = new_queue()
     queue.send("a")
@@ -119,6 +129,7 @@ def test_a_malformed_handle_fails_and_an_outdated_one_succeeds(new_queue):
     assert [queue.delete(message), queue.delete(message), queue.hide(message, 5)] == ["OK", "OK", INVALID]
 
 
+@pytest.mark.smoke
 def test_a_missing_queue_has_the_codes_of_both_protocols(session, sqs, new_queue):
     queue = new_queue()
     with pytest.raises(sqs.exceptions.QueueDoesNotExist, match=NO_QUEUE):
@@ -128,6 +139,7 @@ def test_a_missing_queue_has_the_codes_of_both_protocols(session, sqs, new_queue
     assert json.load(response)["__type"] == "com.amazonaws.sqs#QueueDoesNotExist"
 
 
+@pytest.mark.smoke
 def test_a_send_does_not_unlock_a_group_in_flight(new_queue):
     queue = new_queue(**FIFO)
     queue.send("a1", MessageGroupId="a")
@@ -139,6 +151,7 @@ def test_a_send_does_not_unlock_a_group_in_flight(new_queue):
     assert bodies(queue.receive()) == ["a2"]
 
 
+@pytest.mark.smoke
 def test_nothing_overtakes_a_message_whose_visibility_was_extended(new_queue):
     queue = new_queue(**FIFO)
     numbers = [int(queue.send(text, MessageGroupId="g")["SequenceNumber"]) for text in "abc"]
@@ -151,6 +164,7 @@ def test_nothing_overtakes_a_message_whose_visibility_was_extended(new_queue):
 
 
 @pytest.mark.parametrize(("scope", "expected"), [("queue", []), ("messageGroup", ["other group"])])
+@pytest.mark.smoke
 def test_deduplication_outlasts_the_message_within_its_scope(new_queue, scope, expected):
     queue = new_queue(FifoQueue=True, DeduplicationScope=scope)
     first = queue.send("first", MessageGroupId="a", MessageDeduplicationId="1")
@@ -213,6 +227,7 @@ def test_two_thousand_long_polls_share_the_messages(session, new_queue):
     assert queue.counts() == [len(polls) - len(received), len(received), 0]
 
 
+@pytest.mark.smoke
 def test_a_dead_letter_moves_away_and_a_task_returns_it(sqs, new_queue):
     dead = new_queue(VisibilityTimeout=0)
     queue = new_queue(VisibilityTimeout=0, RedrivePolicy={"deadLetterTargetArn": dead.arn, "maxReceiveCount": 2})
