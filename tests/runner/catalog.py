@@ -87,7 +87,7 @@ def read(file: str) -> str:
 def markers_in(source: str) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for name, arguments in re.findall(r"pytest\.mark\.(\w+)(?=(\([^)]*)?)", source):
-        found.setdefault(name, []).extend(re.findall(r'"([^"]*)"', arguments))
+        found.setdefault(name, []).extend(re.findall(r"""["']([^"']*)["']""", arguments))
     return found
 
 

@@ -169,7 +169,8 @@ def execute(chosen: Plan, options: argparse.Namespace) -> int:
 def main() -> int:
     options = parse_options()
     if options.list:
-        print(*catalog.PARTS, sep="\n")
+        folders = {os.path.dirname(file).removeprefix("tests/clients/") for file in catalog.tests_of("clients")}
+        print(*catalog.PARTS, "smoke", *sorted(folders), sep="\n")
         return 0
     try:
         chosen = choose(options)
@@ -182,14 +183,15 @@ def main() -> int:
         # git or cargo has printed the reason.
         return 2
     if options.match and not (chosen := plan.matching(chosen, options.match)).jobs:
-        print("no job matches: --dry-run prints their names", file=sys.stderr)
+        print("no job of this run matches: --dry-run without --match prints their names, and --all has more", file=sys.stderr)
         return 2
     for note in chosen.notes:
         print(note)
     if options.dry_run:
         for job in chosen.jobs:
             markers = [f"({job.markers})"] if job.markers else []
-            print(f"{job.name:24}", *map(plan.short_name, job.tests if job.step == "manual" else job.arguments), *markers)
+            markers += ["(alone)"] if job.is_alone else []
+            print(f"{job.name:30}", *map(plan.short_name, job.tests if job.step == "manual" else job.arguments), *markers)
     return execute(chosen, options) if chosen.jobs and not options.dry_run else 0
 
 

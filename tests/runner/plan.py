@@ -180,7 +180,11 @@ def rest(parts: list[str], share: int, rotation: int, latest: list[str]) -> Plan
 def named(names: list[str], is_long: bool, share: int) -> Plan:
     plan = Plan([], WORKSPACE if {"lints", "units"} & set(names) else ())
     clients, files = catalog.tests_of("clients"), set()
-    for name in dict.fromkeys(names):
+    for word in dict.fromkeys(names):
+        # A path, as a shell completes it, names the same as the short form.
+        name = short_name(word) if word.endswith(".py") else word.removeprefix("tests/clients/").rstrip("/")
+        if not name:
+            raise UnknownPart(repr(word))
         matches = {file for file in clients if short_name(file).startswith(name) or changes.is_in(file, f"tests/clients/{name}")}
         if name == "share":
             plan.jobs += slow_jobs(catalog.share(share))

@@ -150,6 +150,8 @@ def test_the_rest_begins_with_what_the_latest_commits_can_affect():
 def test_a_name_selects_its_files_and_the_long_ones():
     assert contents(plan.named(["life_c"], False, 1)) == {"clients", "life_cycle"}
     assert names(plan.named(["rds/mysql", "s3_wire"], False, 1)) == ["clients: rds/mysql", "clients: s3"]
+    by_path = plan.named(["tests/clients/rds/mysql/", "tests/clients/s3/test_s3_wire.py"], False, 1)
+    assert by_path == plan.named(["rds/mysql", "s3_wire"], False, 1)
     assert [job.is_long for job in plan.named(["stack_faults"], False, 1).jobs] == [True]
     with pytest.raises(plan.UnknownPart):
         plan.named(["nothing"], False, 1)
