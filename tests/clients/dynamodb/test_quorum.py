@@ -3,6 +3,7 @@
 import os
 import pathlib
 import signal
+import time
 
 import pytest
 from botocore.config import Config
@@ -42,7 +43,9 @@ def test_a_leader_whose_followers_are_frozen_acknowledges_no_write(region):
     try:
         for pid in followers:
             os.kill(pid, signal.SIGSTOP)
+        deadline = time.monotonic() + 60
         while not all(map(is_stopped, followers)):
+            assert time.monotonic() < deadline, "the followers didn't stop"
             os.sched_yield()
         with pytest.raises((ReadTimeoutError, ClientError)):
             leader.put_item(TableName="quorum", Item={"pk": {"S": "without a quorum"}})
