@@ -11,7 +11,7 @@ use crate::placement::{Holder, Layout};
 use breakwater_build::boxed;
 use breakwater_meta::{Compare, Op, OpResponse, Txn};
 use breakwater_types::formats::{RECOVERY, TRAILS};
-use breakwater_types::{NodeName, Zone};
+use breakwater_types::{BootInstant, NodeName, Zone};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -131,6 +131,7 @@ impl Blobs {
             return Err(BlobError::NotApplied("not every node of the region knows of blobs yet".to_owned()));
         }
         let deadline = deadline.min(Instant::now() + PUT_MAX);
+        let started = BootInstant::now();
         let room = self.room(content.len(), deadline).await?;
         let bytes = content.len() as u64;
         let (pieces, sha256) = if content.len() <= INLINE_BYTES_MAX {
@@ -151,6 +152,10 @@ impl Blobs {
         let chunks: Vec<ChunkRef> = pieces.iter().map(|(chunk, _)| *chunk).collect();
         let mut pin = PutPin { pin: Some(self.in_use.pin(&chunks)), is_in_doubt: false };
         self.spread(pieces, &entry_key, &Arc::new(room), deadline).await?;
+        // The deadline doesn't count a suspension of this machine, during which others may have collected the chunks.
+        if started.elapsed() >= PUT_MAX {
+            return Err(BlobError::NotApplied("the deadline has passed".to_owned()));
+        }
         let blob = Blob { bytes, sha256, created_unix_ms: self.clock.unix_ms(), metadata, chunks };
         pin.is_in_doubt = true;
         let entered = self.enter(key, &blob, also, deadline).await;

@@ -12,13 +12,13 @@ use breakwater_build::boxed;
 use breakwater_net::Listener;
 use breakwater_proto::join::join_server::{Join, JoinServer};
 use breakwater_proto::join::{CertificateReply, ChallengeReply, ChallengeRequest, EnrolRequest, RenewRequest};
-use breakwater_types::{NodeKind, Region};
+use breakwater_types::{BootInstant, NodeKind, Region};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use subtle::ConstantTimeEq;
 use tonic::{Request, Response, Status};
 
@@ -48,7 +48,7 @@ pub struct JoinService {
     /// Read at each call: hosts are replaced while this runs.
     hosts: PathBuf,
     ledger: Arc<dyn Ledger>,
-    nonces: Mutex<VecDeque<([u8; 32], Instant)>>,
+    nonces: Mutex<VecDeque<([u8; 32], BootInstant)>>,
 }
 
 impl JoinService {
@@ -129,7 +129,7 @@ impl Join for JoinService {
     async fn challenge(&self, _request: Request<ChallengeRequest>) -> Result<Response<ChallengeReply>, Status> {
         let nonce: [u8; 32] = rand::random();
         let mut nonces = self.nonces.lock();
-        nonces.push_back((nonce, Instant::now()));
+        nonces.push_back((nonce, BootInstant::now()));
         if nonces.len() > NONCES_MAX {
             nonces.pop_front();
         }

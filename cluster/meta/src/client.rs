@@ -8,7 +8,7 @@ use crate::replica::Replica;
 use breakwater_build::boxed;
 use breakwater_runtime::{request, slowdown};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
-use breakwater_types::NodeName;
+use breakwater_types::{BootInstant, NodeName};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -94,7 +94,7 @@ impl MetaClient {
         let is_write = matches!(request, Request::Txn { .. });
         // A request's own deadline includes the grace, which a constant timeout lacks.
         let grace = if request::is_deadline(deadline) { Duration::ZERO } else { slowdown::grace() };
-        let began = Instant::now();
+        let began = BootInstant::now();
         let mut unknown = None;
         let mut why = "no control node is known".to_owned();
         let mut next = 0;

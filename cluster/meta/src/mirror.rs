@@ -7,7 +7,7 @@ use crate::model::{Entry, Event, Revision};
 use breakwater_build::boxed;
 use breakwater_runtime::{request, slowdown};
 use breakwater_storage::Engine;
-use breakwater_types::SharedClock;
+use breakwater_types::{BootInstant, SharedClock};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// When the store was last heard: at the instant, or so long before it.
 #[derive(Clone, Copy)]
 struct Heard {
-    at: Instant,
+    at: BootInstant,
     before_ms: u64,
     /// Since this node's start, rather than as it was kept.
     now: bool,
@@ -64,7 +64,7 @@ impl Mirror {
         if let Some(found) = found {
             let before_ms = u64::try_from(clock.unix_ms() - found.heard_unix_ms).unwrap_or(0);
             *mirror.entries.write() = found.entries;
-            *mirror.heard.lock() = Some(Heard { at: Instant::now(), before_ms, now: false });
+            *mirror.heard.lock() = Some(Heard { at: BootInstant::now(), before_ms, now: false });
             mirror.revision.send_replace(found.revision);
         }
         tokio::spawn(follow(Arc::downgrade(&mirror), client, Some(Keeper { kept, clock, whole })));
@@ -159,19 +159,26 @@ impl Mirror {
         self.heard.lock().is_some_and(|heard| heard.now)
     }
 
-    fn hear(&self) {
-        *self.heard.lock() = Some(Heard { at: Instant::now(), before_ms: 0, now: true });
+    /// A response that is far later than any poll may have waited through a suspension, so it is as old as its request.
+    fn hear(&self, requested: BootInstant) {
+        let at = if requested.elapsed() > 2 * POLL { requested } else { BootInstant::now() };
+        *self.heard.lock() = Some(Heard { at, before_ms: 0, now: true });
     }
 
-    fn replace(&self, revision: Revision, entries: Entries) {
+    fn replace(&self, revision: Revision, entries: Entries, requested: BootInstant) {
         *self.entries.write() = entries;
-        self.hear();
+        self.hear(requested);
         self.revision.send_replace(revision);
     }
 
     /// Returns what changed.
-    fn advance(&self, revision: Revision, events: Vec<Event>) -> BTreeMap<Vec<u8>, Option<Arc<Entry>>> {
-        self.hear();
+    fn advance(
+        &self,
+        revision: Revision,
+        events: Vec<Event>,
+        requested: BootInstant,
+    ) -> BTreeMap<Vec<u8>, Option<Arc<Entry>>> {
+        self.hear(requested);
         if events.is_empty() && revision == self.revision() {
             return BTreeMap::new();
         }
@@ -255,11 +262,12 @@ async fn follow(mirror: Weak<Mirror>, client: MetaClient, mut keeper: Option<Kee
     let mut listed = keeper.as_ref().is_some_and(|keeper| keeper.whole);
     loop {
         let Some((prefix, after)) = mirror.upgrade().map(|m| (m.prefix.clone(), m.revision())) else { return };
+        let requested = BootInstant::now();
         let heard = if listed {
             match client.watch(&prefix, after, Instant::now() + POLL).await {
                 Ok(Watched::Events(revision, events)) => {
                     let Some(mirror) = mirror.upgrade() else { return };
-                    Some((mirror.advance(revision, events), mirror))
+                    Some((mirror.advance(revision, events, requested), mirror))
                 }
                 Ok(Watched::Compacted) => {
                     listed = false;
@@ -275,7 +283,7 @@ async fn follow(mirror: Weak<Mirror>, client: MetaClient, mut keeper: Option<Kee
             match list(&client, &prefix, after).await {
                 Some((revision, entries)) => {
                     let Some(mirror) = mirror.upgrade() else { return };
-                    mirror.replace(revision, entries);
+                    mirror.replace(revision, entries, requested);
                     listed = true;
                     Some((None, mirror))
                 }
@@ -306,6 +314,19 @@ mod tests {
             lease: None,
         };
         Event { revision, key: entry.key.clone(), entry: there.then_some(entry) }
+    }
+
+    #[test]
+    fn a_mirror_ages_while_the_machine_is_suspended() {
+        let mirror = Mirror::new(Vec::new());
+        let requested = BootInstant::now();
+        mirror.hear(requested);
+        BootInstant::simulate_suspension(Duration::from_secs(3_600));
+        assert!(mirror.age_ms() >= Some(3_600_000));
+        mirror.hear(requested);
+        assert!(mirror.age_ms() >= Some(3_600_000), "the response was sent before the suspension");
+        mirror.hear(BootInstant::now());
+        assert!(mirror.age_ms() < Some(3_600_000));
     }
 
     /// Pages of one listing were read at different revisions: the watch from the first one on makes them agree.

@@ -1,7 +1,10 @@
 //! One clock for everything, so that a test can move it.
 
+use std::cell::Cell;
+use std::ops::{Add, Sub};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -58,6 +61,53 @@ impl Clock for SystemClock {
     fn boot_ns(&self) -> u64 {
         let (s, ns) = read(rustix::time::ClockId::Boottime);
         s.unsigned_abs() * 1_000_000_000 + ns.unsigned_abs()
+    }
+}
+
+thread_local! {
+    /// See [`BootInstant::simulate_suspension`].
+    static SIMULATED_SUSPENSION: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Like `Instant`, but it advances while the machine is suspended, as the clocks of other machines do.
+///
+/// Use it for leases, expiries and bounds on staleness. Timeouts and intervals use `Instant`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BootInstant(Duration);
+
+impl BootInstant {
+    pub fn now() -> BootInstant {
+        BootInstant(Duration::from_nanos(SystemClock::default().boot_ns()) + SIMULATED_SUSPENSION.get())
+    }
+
+    pub fn elapsed(self) -> Duration {
+        BootInstant::now().duration_since(self)
+    }
+
+    /// Zero if `earlier` is later.
+    pub fn duration_since(self, earlier: BootInstant) -> Duration {
+        self.0.saturating_sub(earlier.0)
+    }
+
+    /// For tests: advances this clock, but not `Instant`, on the calling thread.
+    pub fn simulate_suspension(duration: Duration) {
+        SIMULATED_SUSPENSION.set(SIMULATED_SUSPENSION.get() + duration);
+    }
+}
+
+impl Add<Duration> for BootInstant {
+    type Output = BootInstant;
+
+    fn add(self, duration: Duration) -> BootInstant {
+        BootInstant(self.0.saturating_add(duration))
+    }
+}
+
+impl Sub<Duration> for BootInstant {
+    type Output = BootInstant;
+
+    fn sub(self, duration: Duration) -> BootInstant {
+        BootInstant(self.0.saturating_sub(duration))
     }
 }
 

@@ -14,7 +14,7 @@ pub mod instance;
 pub mod node_faults;
 mod scaling;
 
-pub use clock::{Clock, ManualClock, SharedClock, SystemClock, rfc3339, rfc3339_ms};
+pub use clock::{BootInstant, Clock, ManualClock, SharedClock, SystemClock, rfc3339, rfc3339_ms};
 pub use formats::Formats;
 pub use hash::stable_hash;
 pub use ids::{AccountId, GroupId, NodeKind, NodeName, RaftNodeId, Region, Scope, Zone};

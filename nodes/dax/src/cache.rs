@@ -1,13 +1,13 @@
 //! A cluster node's cache of replies by item key or page key. It is bounded in size, and entries have a TTL.
 
 use breakwater_dax_protocol::is_of_table;
+use breakwater_types::BootInstant;
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 use quick_cache::{DefaultHashBuilder, Weighter};
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The memory that an entry takes besides its key and reply.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
@@ -21,7 +21,7 @@ const TYPICAL_REPLY_BYTES: usize = 1_024;
 struct CachedReply {
     /// The encoded reply.
     reply: Bytes,
-    expires: Instant,
+    expires: BootInstant,
 }
 
 #[derive(Clone)]
@@ -62,7 +62,7 @@ impl ReplyCache {
     }
 
     pub fn get(&self, key: &Vec<u8>) -> Option<Bytes> {
-        let found = self.hit(key, Instant::now());
+        let found = self.hit(key, BootInstant::now());
         if found.is_none() {
             self.misses.fetch_add(1, Ordering::Relaxed);
         }
@@ -70,7 +70,7 @@ impl ReplyCache {
     }
 
     /// Like [`get`](ReplyCache::get), but doesn't count a miss, for callers that fall back to `get`.
-    pub fn hit(&self, key: &Vec<u8>, now: Instant) -> Option<Bytes> {
+    pub fn hit(&self, key: &Vec<u8>, now: BootInstant) -> Option<Bytes> {
         let found = self.entries.get(key).filter(|cached| now < cached.expires)?;
         self.hits.fetch_add(1, Ordering::Relaxed);
         Some(found.reply)
@@ -86,7 +86,7 @@ impl ReplyCache {
         if current != version.0 || ttl.is_zero() {
             return;
         }
-        self.entries.insert(key.clone(), CachedReply { reply, expires: Instant::now() + ttl });
+        self.entries.insert(key.clone(), CachedReply { reply, expires: BootInstant::now() + ttl });
         // A write may have started during the insert.
         if self.counter(&key).load(Ordering::SeqCst) != version.0 {
             self.entries.remove(&key);
@@ -140,6 +140,14 @@ mod tests {
         cache.put(key.clone(), Bytes::from_static(b"old"), TTL, slow);
         assert_eq!(cache.get(&key), None);
         cache.put(key.clone(), Bytes::from_static(b"new"), Duration::ZERO, cache.version(&key));
+        assert_eq!(cache.get(&key), None);
+    }
+
+    #[test]
+    fn a_reply_expires_while_the_machine_is_suspended() {
+        let (cache, key) = (ReplyCache::new(1 << 20), b"item".to_vec());
+        cache.put(key.clone(), Bytes::from_static(b"old"), TTL, cache.version(&key));
+        BootInstant::simulate_suspension(TTL);
         assert_eq!(cache.get(&key), None);
     }
 

@@ -12,7 +12,7 @@ use breakwater_items::{KeyAttribute, KeySchema, KeyType};
 use breakwater_meta::records::{NodeRecord, from_stored, node_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_transport::Kind;
-use breakwater_types::{NodeName, SharedClock};
+use breakwater_types::{BootInstant, NodeName, SharedClock};
 use breakwater_uring::Workers;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -141,7 +141,7 @@ pub struct Node {
     /// This is false while another program holds the cluster's port.
     pub is_listening: AtomicBool,
     role: Mutex<RoleCache>,
-    schemas: RwLock<HashMap<String, (Instant, Arc<KeySchema>), DefaultHashBuilder>>,
+    schemas: RwLock<HashMap<String, (BootInstant, Arc<KeySchema>), DefaultHashBuilder>>,
 }
 
 impl Node {
@@ -213,7 +213,7 @@ impl Node {
     }
 
     /// Returns the cached reply to a GetItem, if both it and the key schema are cached. `key` is a reusable buffer.
-    pub fn cached_reply(&self, get: &PlainGet<'_>, key: &mut Vec<u8>, now: Instant) -> Option<Bytes> {
+    pub fn cached_reply(&self, get: &PlainGet<'_>, key: &mut Vec<u8>, now: BootInstant) -> Option<Bytes> {
         let is_key = {
             let schemas = self.schemas.read();
             let (at, schema) = schemas.get(get.table)?;
@@ -248,7 +248,7 @@ impl Node {
         }
         let mut schemas = self.schemas.write();
         schemas.retain(|_, (at, _)| at.elapsed() < SCHEMA_TTL);
-        schemas.insert(table.to_owned(), (Instant::now(), schema.clone()));
+        schemas.insert(table.to_owned(), (BootInstant::now(), schema.clone()));
         Ok(Some(schema))
     }
 }

@@ -9,6 +9,7 @@ use breakwater_dax_protocol::{
     attribute_list_id_reply, attribute_list_reply, endpoints_reply, key_schema_reply,
 };
 use breakwater_meta::records::{NodeRecord, from_stored, node_key};
+use breakwater_types::BootInstant;
 use bytes::{Buf, Bytes, BytesMut};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -17,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 /// The maximum message size for a client that isn't authorized yet.
 const UNAUTHORIZED_BYTES_MAX: usize = 64 << 10;
@@ -43,8 +43,8 @@ struct Client {
     access_key_id: String,
     permissions: Permissions,
     /// When a control node last confirmed the permissions.
-    checked: Instant,
-    until: Instant,
+    checked: BootInstant,
+    until: BootInstant,
 }
 
 pub struct Session {
@@ -195,7 +195,7 @@ impl Session {
     }
 
     async fn authorize(&mut self, signed: Authorization) {
-        let (access_key_id, now) = (signed.access_key_id.clone(), Instant::now());
+        let (access_key_id, now) = (signed.access_key_id.clone(), BootInstant::now());
         if let Some(permissions) = permissions(&self.node, self.source, signed).await {
             if permissions.is_ok() {
                 // The limit is raised now, because the next message may already have arrived.
@@ -216,7 +216,7 @@ impl Session {
         }
     }
 
-    fn permissions(&self, now: Instant) -> Result<&BTreeSet<String>, Failure> {
+    fn permissions(&self, now: BootInstant) -> Result<&BTreeSet<String>, Failure> {
         match &self.client {
             Some(client) if now < client.until => client.permissions.as_ref().map_err(Clone::clone),
             Some(_) => {
@@ -231,7 +231,7 @@ impl Session {
     /// Returns the cached reply and the message's length, if the next message is a GetItem for a cached item.
     fn cached_reply(&mut self, received: &[u8]) -> Option<(Bytes, usize)> {
         let get = self.reader.plain_get(received)?;
-        let now = Instant::now();
+        let now = BootInstant::now();
         self.permissions(now).ok().filter(|permissions| permissions.contains("dax:GetItem"))?;
         Some((self.node.cached_reply(&get, &mut self.key, now)?, get.length))
     }
@@ -245,7 +245,7 @@ impl Session {
             }
             _ => {}
         }
-        let permissions = match self.permissions(Instant::now()) {
+        let permissions = match self.permissions(BootInstant::now()) {
             Ok(permissions) => permissions,
             Err(failure) => return Some(failure.reply().into()),
         };

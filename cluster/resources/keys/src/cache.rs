@@ -6,6 +6,7 @@ use crate::service_keys::{Actor, ServiceKeys};
 use breakwater_aws::AwsError;
 use breakwater_kms_contract::{EncryptionContext, Key};
 use breakwater_policy::Policy;
+use breakwater_types::BootInstant;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -13,7 +14,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::Instant;
 
 /// Also the longest time for which a caller can use a key after IAM has revoked the permission.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -73,7 +73,7 @@ type Response = Arc<OnceCell<Arc<CachedKey>>>;
 struct Entry {
     /// The key's compiled policy, which is replaced whenever the key or its grants change.
     policy: Arc<Policy>,
-    expires: Instant,
+    expires: BootInstant,
     response: Response,
 }
 
@@ -81,7 +81,7 @@ struct Entry {
 struct Entries(HashMap<Request, Entry>);
 
 impl Entries {
-    fn response(&mut self, request: Request, policy: &Arc<Policy>, now: Instant) -> Response {
+    fn response(&mut self, request: Request, policy: &Arc<Policy>, now: BootInstant) -> Response {
         let is_current = |entry: &&Entry| now < entry.expires && Arc::ptr_eq(&entry.policy, policy);
         if let Some(entry) = self.0.get(&request).filter(is_current) {
             return entry.response.clone();
@@ -142,7 +142,7 @@ impl DataKeyCache {
             context: context.to_bytes(),
             wrapped: wrapped.map(<[u8]>::to_vec),
         };
-        let response = self.entries.lock().response(request, &key.policy, Instant::now());
+        let response = self.entries.lock().response(request, &key.policy, BootInstant::now());
         let call_kms = || async {
             let (plain, wrapped) = match wrapped {
                 Some(wrapped) => (self.keys.decrypt(actor, key, context, wrapped).await?, wrapped.to_vec()),
@@ -172,7 +172,7 @@ mod tests {
             wrapped: wrapped.map(<[u8]>::to_vec),
         };
         let new_policy = || Arc::new(Policy { id: None, statements: Vec::new() });
-        let (policy, start) = (new_policy(), Instant::now());
+        let (policy, start) = (new_policy(), BootInstant::now());
         let is_shared = |second: Request, second_policy: &Arc<Policy>, after: Duration| {
             let mut entries = Entries::default();
             let first = entries.response(request("a", None), &policy, start);

@@ -16,7 +16,7 @@ use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_runtime::slowdown;
 use breakwater_storage::StorageError;
 use breakwater_transport::{CallError, Handler, Inbound, Kind, Refusal, Transport};
-use breakwater_types::{GroupId, NodeKind, NodeName};
+use breakwater_types::{BootInstant, GroupId, NodeKind, NodeName};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -120,6 +120,8 @@ impl<S: GroupService> ServiceGroup<S> {
         let mut delay = RETRY_DELAY;
         let mut may_have_applied = false;
         let mut attempts = 0;
+        // After a suspension, the group may no longer have the result of an earlier attempt.
+        let expires = BootInstant::now() + deadline.saturating_duration_since(Instant::now());
         loop {
             // A replica that is being rebuilt knows no leader, and one that is cut off may know a former one.
             let current = self.replica().filter(|_| attempts % 2 == 0).and_then(|group| group.leader().leader);
@@ -137,7 +139,7 @@ impl<S: GroupService> ServiceGroup<S> {
                     reason
                 }
             };
-            if Instant::now() + delay + ATTEMPT_TIME_MIN >= deadline {
+            if Instant::now() + delay + ATTEMPT_TIME_MIN >= deadline || BootInstant::now() >= expires {
                 let cause = format!("{node}: {reason}");
                 return Err(if may_have_applied { AwsError::internal(cause) } else { AwsError::unavailable(cause) });
             }

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
+use breakwater_types::BootInstant;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
-use std::time::Instant;
 
 const TAG_BYTES: usize = 32;
 /// When it ends, in milliseconds after the agent's start, and what makes two of the same moment differ.
@@ -12,12 +12,12 @@ const BODY_BYTES: usize = 8 + 8;
 
 pub struct Tokens {
     key: [u8; 32],
-    started: Instant,
+    started: BootInstant,
 }
 
 impl Tokens {
     pub fn new() -> Self {
-        Tokens { key: rand::random(), started: Instant::now() }
+        Tokens { key: rand::random(), started: BootInstant::now() }
     }
 
     fn mac(&self, body: &[u8]) -> Option<Hmac<Sha256>> {

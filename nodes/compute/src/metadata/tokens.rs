@@ -4,16 +4,16 @@
 use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
-use std::time::Instant;
+use breakwater_types::BootInstant;
 
 pub struct Tokens {
     key: Key,
-    started: Instant,
+    started: BootInstant,
 }
 
 impl Default for Tokens {
     fn default() -> Tokens {
-        Tokens { key: Key::new(HMAC_SHA256, &rand::random::<[u8; 32]>()), started: Instant::now() }
+        Tokens { key: Key::new(HMAC_SHA256, &rand::random::<[u8; 32]>()), started: BootInstant::now() }
     }
 }
 
@@ -46,5 +46,7 @@ mod tests {
         assert!(!Tokens::default().is_valid("i-1", token.as_bytes()));
         assert!(!tokens.is_valid("i-1", tokens.issue("i-1", 0).as_bytes()));
         assert!(!tokens.is_valid("i-1", b"") && !tokens.is_valid("i-1", &token.as_bytes()[4..]));
+        BootInstant::simulate_suspension(std::time::Duration::from_secs(600));
+        assert!(!tokens.is_valid("i-1", token.as_bytes()));
     }
 }

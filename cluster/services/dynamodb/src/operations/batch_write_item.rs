@@ -18,6 +18,7 @@ use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plan
 use breakwater_items::Item;
 use breakwater_items::json::{WireItem, WireItemRef};
 use breakwater_items::key::{KeyError, PrimaryKey, partition_hash};
+use breakwater_types::BootInstant;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
@@ -148,7 +149,7 @@ impl Writing {
                 let (key, write) = &self.writes[*at];
                 new_write(write.action(key), None, options)
             };
-            let began = tokio::time::Instant::now();
+            let began = BootInstant::now();
             let mut left: Vec<(usize, ItemWrite)> = places.iter().map(|at| (*at, new(at))).collect();
             let mut outcomes: Outcomes = Vec::new();
             // Those of which an attempt may have been done: never told as unprocessed.

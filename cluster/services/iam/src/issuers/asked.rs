@@ -2,10 +2,10 @@
 
 use super::kept::{Fetched, Kept, Next};
 use super::places::Places;
+use breakwater_types::BootInstant;
 use parking_lot::Mutex;
 use std::hash::Hash;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 pub struct Asked<K, E> {
     kept: Mutex<Kept<K, E>>,
@@ -32,8 +32,8 @@ impl<K, E> Default for Asked<K, E> {
 }
 
 impl<K, E: Clone> Asked<K, E> {
-    fn known(&self, than: Option<Instant>) -> Option<Result<Fetched<K>, Unanswered<E>>> {
-        match self.kept.lock().next(Instant::now(), than) {
+    fn known(&self, than: Option<BootInstant>) -> Option<Result<Fetched<K>, Unanswered<E>>> {
+        match self.kept.lock().next(BootInstant::now(), than) {
             Next::Serve(fetched) => Some(Ok(fetched)),
             Next::Refuse(failure) => Some(Err(Unanswered::Failed(failure))),
             Next::Ask => None,
@@ -41,8 +41,8 @@ impl<K, E: Clone> Asked<K, E> {
     }
 
     /// For who can't ask now: keys that will do, unless he has seen them.
-    fn instead(&self, than: Option<Instant>) -> Result<Fetched<K>, Unanswered<E>> {
-        let usable = || self.kept.lock().usable(Instant::now());
+    fn instead(&self, than: Option<BootInstant>) -> Result<Fetched<K>, Unanswered<E>> {
+        let usable = || self.kept.lock().usable(BootInstant::now());
         than.is_none().then(usable).flatten().ok_or(Unanswered::TooMany)
     }
 }
@@ -52,7 +52,7 @@ impl<K: Send + Sync + 'static, E: Clone + Send + 'static> Asked<K, E> {
     /// is asked it goes on without its caller, so it has to end by itself.
     pub async fn keys<A: Hash + Eq + Clone + Send + 'static>(
         self: &Arc<Self>,
-        than: Option<Instant>,
+        than: Option<BootInstant>,
         bounds: &Bounds<A>,
         whose: &A,
         question: impl Future<Output = Result<K, E>> + Send + 'static,
@@ -82,7 +82,7 @@ impl<K: Send + Sync + 'static, E: Clone + Send + 'static> Asked<K, E> {
         let told = tokio::spawn(async move {
             let _until_noted = (asking, place);
             let answer = question.await;
-            asked.kept.lock().note(Instant::now(), than.is_some(), answer);
+            asked.kept.lock().note(BootInstant::now(), than.is_some(), answer);
             asked.known(than)
         });
         let told =
@@ -161,7 +161,7 @@ mod tests {
     async fn who_hangs_up_leaves_the_question_its_place_and_its_pause() {
         let (asked, bounds) = (Arc::new(Tried::default()), bounds(1));
         // Fetched so long ago that it may be asked for a key that isn't known.
-        let old = Instant::now() - Duration::from_secs(2);
+        let old = BootInstant::now() - Duration::from_secs(2);
         asked.kept.lock().note(old, false, Ok("keys"));
         let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let hanging = {

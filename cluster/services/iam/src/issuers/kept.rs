@@ -3,9 +3,9 @@
 //! Good keys are never given up for a failure: anybody can make us ask, with a token of a key that isn't known, and so could
 //! choose the moment in which the provider fails.
 
+use breakwater_types::BootInstant;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// After this they are fetched again,
 const FRESH: Duration = Duration::from_secs(600);
@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Fetched<K> {
     pub keys: Arc<K>,
-    pub at: Instant,
+    pub at: BootInstant,
 }
 
 impl<K> Clone for Fetched<K> {
@@ -34,9 +34,9 @@ impl<K> Clone for Fetched<K> {
 pub struct Kept<K, E> {
     good: Option<Fetched<K>>,
     /// When it was last asked, and how that failed if it did.
-    asked: Option<(Instant, Option<E>)>,
+    asked: Option<(BootInstant, Option<E>)>,
     /// When it was last asked for a key that wasn't known.
-    asked_for_unknown: Option<Instant>,
+    asked_for_unknown: Option<BootInstant>,
 }
 
 #[derive(Debug)]
@@ -54,13 +54,13 @@ impl<K, E> Default for Kept<K, E> {
 
 impl<K, E: Clone> Kept<K, E> {
     /// Keys that may still be believed, if not the newest.
-    pub fn usable(&self, now: Instant) -> Option<Fetched<K>> {
+    pub fn usable(&self, now: BootInstant) -> Option<Fetched<K>> {
         self.good.clone().filter(|good| now.duration_since(good.at) < USABLE)
     }
 
     /// For who wants keys; newer ones than `than` if a token's key wasn't among those.
-    pub fn next(&self, now: Instant, than: Option<Instant>) -> Next<K, E> {
-        let within = |at: Instant, time| now.duration_since(at) < time;
+    pub fn next(&self, now: BootInstant, than: Option<BootInstant>) -> Next<K, E> {
+        let within = |at: BootInstant, time| now.duration_since(at) < time;
         let asked_within = |time| self.asked.as_ref().is_some_and(|(at, _)| within(*at, time));
         let failure = self.asked.as_ref().and_then(|(_, failure)| failure.clone());
         match (self.usable(now), than) {
@@ -79,7 +79,7 @@ impl<K, E: Clone> Kept<K, E> {
     }
 
     /// What came of asking.
-    pub fn note(&mut self, now: Instant, for_unknown: bool, answer: Result<K, E>) {
+    pub fn note(&mut self, now: BootInstant, for_unknown: bool, answer: Result<K, E>) {
         if for_unknown {
             self.asked_for_unknown = Some(now);
         }
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_failure_leaves_good_keys_in_force_for_a_day() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let (start, second) = (BootInstant::now(), Duration::from_secs(1));
         let mut kept = Kept::default();
         assert_eq!(said(&kept.next(start, None)), "ask");
         kept.note(start, false, Ok("keys"));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn unknown_keys_make_us_ask_now_and_then() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let (start, second) = (BootInstant::now(), Duration::from_secs(1));
         let mut kept = Kept::<_, &str>::default();
         kept.note(start, false, Ok("old"));
         // The first one at once, nearly: the provider may have just changed its keys.
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn without_keys_a_failure_is_told_for_a_moment() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let (start, second) = (BootInstant::now(), Duration::from_secs(1));
         let mut kept = Kept::<&str, _>::default();
         kept.note(start, false, Err("failed"));
         assert_eq!(said(&kept.next(start, None)), "failed");

@@ -15,7 +15,7 @@ use asked::{Asked, Bounds, Unanswered};
 use breakwater_aws::AwsError;
 use breakwater_federation::jwks::KeySet;
 use breakwater_guard::providers::OidcProvider;
-use breakwater_types::AccountId;
+use breakwater_types::{AccountId, BootInstant};
 use https::Failed;
 use parking_lot::Mutex;
 use places::Places;
@@ -148,7 +148,7 @@ impl Issuers {
         &self,
         account: &AccountId,
         provider: &OidcProvider,
-        than: Option<Instant>,
+        than: Option<BootInstant>,
     ) -> Result<Fetched, AwsError> {
         let (trust, whom) = (self.trust.clone(), provider.clone());
         let question = async move {

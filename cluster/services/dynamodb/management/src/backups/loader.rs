@@ -21,7 +21,7 @@ use breakwater_items::key::{PrimaryKey, item_key, partition_hash};
 use breakwater_items::size::item_size;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, Txn};
-use breakwater_types::Scope;
+use breakwater_types::{BootInstant, Scope};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
@@ -82,7 +82,7 @@ struct PendingWrite {
     bytes: usize,
     write: ItemWrite,
     /// When it was sent with an unknown outcome for the first time.
-    unknown_since: Option<Instant>,
+    unknown_since: Option<BootInstant>,
 }
 
 pub(crate) fn with_cause(e: &AwsError) -> String {
@@ -136,7 +136,7 @@ impl<'a> TableLoader<'a> {
         while !queue.is_empty() {
             self.check_ownership().await?;
             let batches: Vec<_> = (0..CONCURRENCY_MAX).map(|_| self.next_batch(&mut queue)).collect();
-            let (sent, mut last_error) = (Instant::now(), None);
+            let (sent, mut last_error) = (BootInstant::now(), None);
             let results = futures::future::join_all(batches.iter().map(|batch| self.send(batch))).await;
             for (mut pending, result) in batches.into_iter().flatten().zip(results.into_iter().flatten()) {
                 match result {
