@@ -114,7 +114,7 @@ fn an_insertion_rewrites_only_the_pieces_near_it_and_other_series_stay() {
 }
 
 #[test]
-fn every_damage_to_a_file_is_reported_with_its_name_and_a_rewrite_repairs_it() {
+fn every_damage_to_a_file_is_reported_with_its_name_and_the_next_backup_repairs_it() {
     let scratch = Scratch::new();
     let repository = scratch.open(KEY, i64::MAX);
     back_up(&repository, ("1", "a"), b"a secret", false).unwrap();
@@ -135,7 +135,11 @@ fn every_damage_to_a_file_is_reported_with_its_name_and_a_rewrite_repairs_it() {
         fs::write(&path, intact).unwrap();
     }
     let another_file = fs::read(scratch.0.join("backups/1.a")).unwrap();
-    for (time, damaged, rewrites) in [("2", another_file, false), ("3", vec![0; size as usize], true)] {
+    let mut flipped = fs::read(scratch.0.join(&piece)).unwrap();
+    flipped[size as usize - 1] ^= 1;
+    for (time, damaged, rewrites) in
+        [("2", another_file, false), ("3", flipped, false), ("4", vec![0; size as usize], true)]
+    {
         fs::write(scratch.0.join(&piece), damaged).unwrap();
         assert!(read_all(&repository).is_err());
         back_up(&repository, (time, "a"), b"a secret", rewrites).unwrap();

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use fastcdc::v2020::{ChunkData, Normalization, StreamCDC};
 use serde::Serialize;
 use serde::de::IgnoredAny;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -20,20 +20,35 @@ const NICENESS: i32 = 10;
 pub struct Writer<'a> {
     repository: &'a Repository,
     series: String,
-    /// The sizes of the pieces' files that can be reused.
-    stored: Mutex<HashMap<String, u64>>,
+    /// The pieces' files that are reused if they are intact.
+    existing: HashSet<String>,
+    /// Those that this backup has verified or written.
+    stored: Mutex<HashSet<String>>,
     written_bytes: AtomicU64,
 }
 
 impl<'a> Writer<'a> {
-    /// With `rewrites`, pieces that the target has are written again, which repairs damaged ones.
+    /// With `rewrites`, pieces that the target has are written again, instead of being read and verified.
     pub fn new(repository: &'a Repository, series: &str, rewrites: bool) -> Result<Writer<'a>> {
         let Repository { target, key } = repository;
         let newest = repository.backups()?.last().map(|id| target.get(&id.file())).transpose()?.flatten();
-        ensure!(!newest.is_some_and(|file| key.is_foreign(&file)), "wrong key: the target's backups have another one");
-        let stored = if rewrites { Vec::new() } else { target.list(&format!("pieces/{series}"))? };
-        let stored = Mutex::new(stored.into_iter().collect());
-        Ok(Writer { repository, series: series.to_owned(), stored, written_bytes: AtomicU64::new(0) })
+        if newest.is_some_and(|file| key.is_foreign(&file)) {
+            // One file's header may be damaged.
+            let piece = target.list("pieces")?.first().map(|(name, _)| target.get(name)).transpose()?.flatten();
+            ensure!(
+                piece.is_some_and(|file| !key.is_foreign(&file)),
+                "wrong key: the target's backups have another one"
+            );
+        }
+        let existing = if rewrites { Vec::new() } else { target.list(&format!("pieces/{series}"))? };
+        let existing = existing.into_iter().map(|(name, _)| name).collect();
+        Ok(Writer {
+            repository,
+            series: series.to_owned(),
+            existing,
+            stored: Mutex::default(),
+            written_bytes: AtomicU64::new(0),
+        })
     }
 
     pub fn written_bytes(&self) -> u64 {
@@ -45,16 +60,23 @@ impl<'a> Writer<'a> {
         self.repository.target.put(name, file)
     }
 
+    /// Earlier backups are pruned on the strength of this one, so it relies on no file that it hasn't read.
+    fn verify_or_write(&self, name: &str, data: &[u8]) -> Result<()> {
+        let Repository { target, key } = self.repository;
+        let file = if self.existing.contains(name) { target.get(name)? } else { None };
+        if file.is_some_and(|file| key.open(name, file).is_ok_and(|stored| stored == data)) {
+            return Ok(());
+        }
+        self.put(name, &key.seal(name, data)?)
+    }
+
     fn store_piece(&self, data: &[u8]) -> Result<String> {
         let _ = rustix::process::nice(NICENESS);
         let id = self.repository.key.piece_id(data);
         let name = piece_file(&self.series, &id);
         let stored = || self.stored.lock().unwrap_or_else(PoisonError::into_inner);
-        let file = self.repository.key.seal(&name, data)?;
-        let size = file.len() as u64;
-        // A file of another size may be truncated.
-        if stored().insert(name.clone(), size) != Some(size) {
-            self.put(&name, &file).inspect_err(|_| drop(stored().remove_entry(&name)))?;
+        if stored().insert(name.clone()) {
+            self.verify_or_write(&name, data).inspect_err(|_| drop(stored().take(&name)))?;
         }
         Ok(id)
     }

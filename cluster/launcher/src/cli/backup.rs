@@ -94,7 +94,7 @@ impl Backup {
                 let source = Source::open(&location, &key, backup.as_deref())?;
                 source
                     .verify(&step)
-                    .context("the verification failed (a backup with --full reuses no damaged file)")?;
+                    .context("the verification failed (the next backup replaces the damaged files that it needs)")?;
                 Ok(print(&format!("The backup {} is intact: {}.", source.id.time, format_bytes(source.bytes())))?)
             }
             Some(Command::Schedule { off }) => {
