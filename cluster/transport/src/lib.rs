@@ -13,6 +13,7 @@
 //! - [`CallError::NotSent`] is returned only where the peer can't have seen the call.
 //! - A peer that says nothing for [`Settings::silence_ms_max`] while asked is given up: its connection is closed
 //!   and its pending calls end as [`CallError::Unknown`].
+//! - A call that arrives after its deadline, and more than five seconds late, isn't handled: a retry may have replaced it.
 //! - Queues are bounded; a full one is [`CallError::NotSent`].
 //!
 //! Start reading at [`Transport::call`]; [`link`] is the client's side of a peer, [`server`] the other.
@@ -25,6 +26,7 @@ mod probe;
 mod server;
 #[cfg(test)]
 mod tests;
+mod transit;
 mod transport;
 
 pub use datagrams::{DatagramHandler, DatagramReceiver, DatagramSender};
@@ -88,10 +90,12 @@ pub enum Kind {
     Functions = 29,
     /// How far a node's Raft logs reach. From format 9 on.
     LogEnds = 30,
+    /// How far a node has synced its log, for the control nodes to remember. Earlier builds refuse it.
+    Witness = 31,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 25] = [
+    pub const ALL: [Kind; 26] = [
         Kind::Raft,
         Kind::Meta,
         Kind::Item,
@@ -117,6 +121,7 @@ impl Kind {
         Kind::Logs,
         Kind::Functions,
         Kind::LogEnds,
+        Kind::Witness,
     ];
 
     fn has_priority(self) -> bool {

@@ -49,6 +49,8 @@ pub(crate) struct Connection {
     pub(crate) round_trip: Arc<RoundTrip>,
     normal_silence_limit: Duration,
     address: SocketAddr,
+    /// When this node began to connect. Calls carry their time relative to it.
+    began: Instant,
     /// The first upload opens it.
     channel: OnceCell<Channel>,
 }
@@ -273,6 +275,7 @@ impl Link {
             payload,
             traceparent,
             deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+            sent_ms: (now - connection.began).as_millis() as u64 + 1,
         };
         let forget = Forget { connection: &connection, id };
         if let Err(e) = connection.queue.try_send(message) {
@@ -420,6 +423,7 @@ impl Link {
             round_trip: self.round_trip.clone(),
             normal_silence_limit: Duration::from_millis(self.settings.silence_ms_max),
             address,
+            began,
             channel: OnceCell::new(),
         });
         let opened = self.exchange(address, Batches::new(outbound)).await?;

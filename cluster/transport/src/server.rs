@@ -2,6 +2,7 @@
 
 use crate::batch::{Batches, FRAME_BYTES_MAX};
 use crate::framing::{self, CALLS_PROTOCOL, DATAGRAMS_PROTOCOL, Frames};
+use crate::transit::TransitTimes;
 use crate::transport::{Registry, Transport};
 use crate::{Kind, Refusal, datagrams};
 use breakwater_identity::{PeerIdentity, Verified};
@@ -28,6 +29,8 @@ pub struct Inbound {
     pub from: PeerIdentity,
     pub group: u64,
     pub payload: Bytes,
+    /// When the caller made the call, by this node's clock. It leaves out the usual latency of the connection.
+    pub sent: Instant,
     pub deadline: Instant,
 }
 
@@ -53,6 +56,8 @@ const CONCURRENT_MAX: usize = 4_096;
 /// Larger calls get a task of their own at once: reading them would keep those behind waiting.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 const ANSWERS_QUEUED_MAX: usize = 8_192;
+/// A call may be in transit this long, or until its deadline. Services remember the ids of requests for longer.
+const DELAY_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct PeerService {
     transport: Arc<Transport>,
@@ -125,6 +130,7 @@ async fn serve_calls(
 ) {
     let running = Arc::new(Semaphore::new(CONCURRENT_MAX));
     let running_priority = Arc::new(Semaphore::new(CONCURRENT_MAX));
+    let mut transit_times = TransitTimes::new(Instant::now());
     loop {
         let frame = tokio::select! {
             frame = inbound.try_next() => frame,
@@ -153,6 +159,13 @@ async fn serve_calls(
                     continue;
                 }
             };
+            let (now, timeout) = (Instant::now(), Duration::from_millis(u64::from(message.deadline_ms)));
+            let delay = transit_times.delay(message.sent_ms, now);
+            if !kind.has_priority() && delay > timeout.max(DELAY_MAX) {
+                // If the caller's clock has stopped for a while, all its calls seem late until it connects again.
+                tracing::info!(peer = %from.name, ?delay, "a call arrived too late, closing the connection");
+                return;
+            }
             // Calls that wait for stuck workers must not use up the places of heartbeats.
             let running = if kind.has_priority() { &running_priority } else { &running };
             let Ok(permit) = running.clone().try_acquire_owned() else {
@@ -162,9 +175,9 @@ async fn serve_calls(
                 }
                 continue;
             };
-            let deadline = Instant::now() + Duration::from_millis(u64::from(message.deadline_ms));
+            let (sent, deadline) = (now.checked_sub(delay).unwrap_or(now), now + timeout);
             let span = crate::transport::span_of(&message);
-            let call = Inbound { from: from.clone(), group: message.group, payload: message.payload, deadline };
+            let call = Inbound { from: from.clone(), group: message.group, payload: message.payload, sent, deadline };
             let small = call.payload.len() <= INLINE_BYTES_MAX;
             let run = async move {
                 let handled = tokio::time::timeout_at(deadline, handler.handle(call));

@@ -190,6 +190,24 @@ async fn an_older_client_is_served_by_grpc() {
 }
 
 #[tokio::test]
+async fn a_call_that_arrives_long_after_its_deadline_is_not_handled() {
+    use breakwater_proto::transport::{Frame, Message, peer_client::PeerClient};
+    let (client, server, address) = pair(false).await;
+    let channel = breakwater_identity::channel(&client.credentials, address, server.name()).await.unwrap();
+    let call =
+        |id, sent_ms| Message { id, kind: Kind::Meta as u32, deadline_ms: 60_000, sent_ms, ..Message::default() };
+    // The first call shows that the caller's clock is 100 s past the time of the second.
+    let frame = Frame { messages: vec![call(1, 100_001), call(2, 1)] };
+    let mut grpc = PeerClient::new(channel);
+    let mut frames = grpc.exchange(futures::stream::iter([frame])).await.unwrap().into_inner();
+    let mut handled = Vec::new();
+    while let Ok(Some(frame)) = frames.message().await {
+        handled.extend(frame.messages.iter().map(|message| message.id));
+    }
+    assert_eq!(handled, [1]);
+}
+
+#[tokio::test]
 async fn datagrams_arrive_in_order_and_only_from_admitted_nodes() {
     let (client, server, address) = pair(false).await;
     let (output, mut received) = mpsc::unbounded_channel();

@@ -215,7 +215,7 @@ impl Transport {
             let deadline = request::extend(deadline) + slowdown::grace();
             let (_, handler) = route(&self.registry.load(), &self.me, kind as u32)
                 .map_err(|(refusal, text)| CallError::Refused(refusal, text))?;
-            let call = Inbound { from: self.me.clone(), group, payload, deadline };
+            let call = Inbound { from: self.me.clone(), group, payload, sent: Instant::now(), deadline };
             return match tokio::time::timeout_at(deadline, handler.handle(call)).await {
                 Ok(answer) => answer.map_err(|(refusal, text)| CallError::Refused(refusal, text)),
                 Err(_) => Err(CallError::Unknown("no answer in time".to_owned())),

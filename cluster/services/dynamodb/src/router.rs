@@ -16,7 +16,7 @@ use breakwater_items::key::PrimaryKey;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{LeaderRecord, from_stored, leader_key};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
-use breakwater_types::{GroupId, NodeName, Zone};
+use breakwater_types::{BootInstant, GroupId, NodeName, Zone};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -28,7 +28,7 @@ use uuid::Uuid;
 const ATTEMPT: Duration = Duration::from_millis(2_000);
 /// A paused node would cost every read of its zone an attempt.
 const SILENT: Duration = Duration::from_secs(2);
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 pub struct Router {
@@ -239,7 +239,7 @@ impl Router {
         call: &mut PartitionCall,
         deadline: Instant,
     ) -> Result<PartitionResponse, RouteError> {
-        let began = Instant::now();
+        let began = BootInstant::now();
         let is_write = matches!(
             call.request,
             PartitionRequest::Write(_) | PartitionRequest::BatchWrite(_) | PartitionRequest::Finish { .. }
@@ -447,7 +447,7 @@ fn age_of(request: &PartitionRequest) -> u32 {
 }
 
 /// A repeated write says how long ago it was first sent.
-fn age(request: &mut PartitionRequest, older_ms: u32, began: Instant) {
+fn age(request: &mut PartitionRequest, older_ms: u32, began: BootInstant) {
     let age_ms = u32::try_from(began.elapsed().as_millis()).unwrap_or(u32::MAX).max(1).saturating_add(older_ms);
     let set = |write: &mut ItemWrite| write.age_ms = age_ms;
     match request {

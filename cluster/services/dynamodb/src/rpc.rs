@@ -260,6 +260,9 @@ pub struct ItemWrite {
     /// and as long as every attempt so far is known not to have been applied. A retry that is older than what the
     /// partition remembers is refused as [`PartitionError::Unknown`], never applied a second time.
     pub age_ms: u32,
+    /// When this attempt was sent, if it was delayed in transit. The node that receives it sets this.
+    #[serde(skip)]
+    pub delayed_since: Option<std::time::Instant>,
     pub action: WriteAction,
     pub condition: Option<Condition>,
     pub return_values: ReturnValues,
@@ -570,6 +573,7 @@ mod tests {
         let write = ItemWrite {
             request_id: 1,
             age_ms: 0,
+            delayed_since: None,
             action: WriteAction::Put { item },
             condition: Some(condition),
             return_values: ReturnValues::AllOld,

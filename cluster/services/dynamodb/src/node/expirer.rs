@@ -46,6 +46,7 @@ impl Replica {
             let write = ItemWrite {
                 request_id: rand::random(),
                 age_ms: 0,
+                delayed_since: None,
                 action: WriteAction::Delete { key },
                 condition: Some(is_expired.clone()),
                 return_values: ReturnValues::None,

@@ -8,7 +8,7 @@ use super::rounds::Rounds;
 use super::table_keys::TableKeys;
 use super::{configuration, feeder, load, read_lag, repair, split_parent, supervisor};
 use crate::partition::{Machine, Partition};
-use crate::rpc::{self, PartitionCall};
+use crate::rpc::{self, PartitionCall, PartitionRequest};
 use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
 use breakwater_consensus::{Group, Groups, MemberStatus};
 use breakwater_meta::records::{LeaderRecord, NodeRecord, leader_key, to_stored};
@@ -467,12 +467,24 @@ async fn prefer_leader(replica: Weak<Replica>, context: Weak<Context>) {
     }
 }
 
+/// Marks the writes of a call that a retry may have overtaken. A router pauses before each retry.
+fn mark_if_delayed(request: &mut PartitionRequest, sent: Instant) {
+    let delayed_since = (sent.elapsed() >= crate::router::PAUSE_MIN).then(|| sent.into_std());
+    match request {
+        PartitionRequest::Write(write) => write.delayed_since = delayed_since,
+        PartitionRequest::BatchWrite(writes) => writes.iter_mut().for_each(|write| write.delayed_since = delayed_since),
+        _ => {}
+    }
+}
+
 struct Calls(Arc<Replicas>);
 
 impl Handler for Calls {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let request: PartitionCall = rpc::decode(&call.payload).map_err(|e| (Refusal::Malformed, e.to_string()))?;
+            let mut request: PartitionCall =
+                rpc::decode(&call.payload).map_err(|e| (Refusal::Malformed, e.to_string()))?;
+            mark_if_delayed(&mut request.request, call.sent);
             let answer = self.0.answer(GroupId(call.group), &request, call.deadline).await;
             rpc::encode(&answer).map_err(|e| (Refusal::Failed, e.to_string()))
         })

@@ -82,6 +82,7 @@ pub fn new_write(action: WriteAction, condition: Option<Condition>, options: &Op
     ItemWrite {
         request_id: rand::random(),
         age_ms: 0,
+        delayed_since: None,
         action,
         condition,
         return_values: return_values(options.return_values),

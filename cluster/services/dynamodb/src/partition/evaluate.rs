@@ -69,6 +69,14 @@ impl Partition {
         if done.is_none() && write.age_ms > 0 && self.machine.may_be_forgotten(write.age_ms, margin_ms()) {
             return Err(PartitionError::Unknown("the retry is older than what is remembered".to_owned()));
         }
+        // A retry may have overtaken this first attempt. If there was none, its sender is waiting and sends it again.
+        if done.is_none()
+            && write.age_ms == 0
+            && let Some(sent) = write.delayed_since
+            && self.machine.may_be_forgotten(u32::try_from(sent.elapsed().as_millis()).unwrap_or(u32::MAX), 0)
+        {
+            return Err(PartitionError::NotApplied("the write was delayed for too long".to_owned()));
+        }
         Ok(done)
     }
 

@@ -1,4 +1,4 @@
-//! The ledger stores the outcome of transactions by token. It is a table of a reserved account that has no credentials,
+//! The ledger stores the outcome of transactions by token. It is an internal table, which no operation shows,
 //! and it is created for the region's first transaction.
 //!
 //! An item holds the id of the attempt that committed, the digest of its request, and the ids of aborted attempts.
@@ -23,9 +23,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// No real account can have this id.
-const ACCOUNT: &str = "000000000000";
-const NAME: &str = "transactions";
+const ACCOUNT: &str = tables::INTERNAL_ACCOUNT;
+const NAME: &str = tables::LEDGER;
 const PARTITIONS: u32 = 3;
 /// How long a token is retained after its transaction is closed.
 const TOKEN_TTL_S: i64 = 600;
@@ -159,6 +158,7 @@ async fn change(
     let write = ItemWrite {
         request_id: rand::random(),
         age_ms: 0,
+        delayed_since: None,
         action: WriteAction::Update { key, update },
         condition: Some(condition),
         return_values: ReturnValues::None,

@@ -89,6 +89,7 @@ pub fn write(request_id: u128, action: WriteAction) -> ItemWrite {
     ItemWrite {
         request_id,
         age_ms: 0,
+        delayed_since: None,
         action,
         condition: None,
         return_values: ReturnValues::None,

@@ -73,6 +73,25 @@ fn a_retry_that_may_be_forgotten_is_never_applied() {
 }
 
 #[test]
+fn a_first_attempt_that_arrives_after_its_retry_was_forgotten_is_refused() {
+    let retention = Retention { changes_max: 4, ..Retention::default() };
+    let mut replica = Replica::with(plain(), Settings { retention, ..Settings::default() });
+    let sent = std::time::Instant::now() - std::time::Duration::from_secs(1);
+    let delayed = |id| ItemWrite { delayed_since: Some(sent), ..add(id, 100) };
+    let done = replica.write(&ItemWrite { age_ms: 500, ..add(1, 100) }).unwrap();
+    assert_eq!(replica.write(&delayed(1)).unwrap(), done);
+    for id in 2..12 {
+        replica.write(&add(id, 1)).unwrap();
+    }
+    let refused = replica.write(&delayed(1));
+    assert!(matches!(refused, Err(PartitionError::NotApplied(_))), "{refused:?}");
+    assert_eq!(value(&replica), Some(n(110)));
+    // Nothing that was applied since this one was sent has been forgotten.
+    replica.clock.advance_ms(3_600_000);
+    replica.write(&delayed(12)).unwrap();
+}
+
+#[test]
 fn a_new_replica_that_has_just_replayed_an_old_log_accepts_recent_retries() {
     let mut old = Replica::new(plain());
     for id in 1..=3 {
