@@ -10,6 +10,7 @@
 use breakwater_runtime::{slowdown, spawn_priority};
 use openraft::{AsyncRuntime, TokioRuntime};
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -23,20 +24,26 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 static LAST_READING: Mutex<Option<RaftInstant>> = Mutex::new(None);
 
+/// Unlike `Instant`, it goes on while the machine is suspended, as the other nodes' clocks do.
+fn since_boot() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Boottime)).expect("the time since the boot isn't negative")
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RaftInstant {
     slowed: Instant,
-    real: Instant,
+    /// See [`since_boot`].
+    real: Duration,
 }
 
 impl RaftInstant {
-    /// When the clock was read.
-    pub(crate) fn real(self) -> Instant {
-        self.real
+    /// The real time since the clock was read.
+    pub(crate) fn real_elapsed(self) -> Duration {
+        since_boot().saturating_sub(self.real)
     }
 
-    fn advance(self, real: Instant, factor: f64) -> RaftInstant {
-        let gap = real.duration_since(self.real).min(GAP_MAX);
+    fn advance(self, real: Duration, factor: f64) -> RaftInstant {
+        let gap = real.saturating_sub(self.real).min(GAP_MAX);
         RaftInstant { slowed: self.slowed + if factor > 1.0 { gap.div_f64(factor) } else { gap }, real }
     }
 }
@@ -45,8 +52,8 @@ impl openraft::Instant for RaftInstant {
     fn now() -> Self {
         let factor = slowdown::factor();
         let mut last = LAST_READING.lock();
-        let real = Instant::now();
-        let now = last.map_or(RaftInstant { slowed: real, real }, |last| last.advance(real, factor));
+        let real = since_boot();
+        let now = last.map_or_else(|| RaftInstant { slowed: Instant::now(), real }, |last| last.advance(real, factor));
         *last = Some(now);
         now
     }
@@ -64,7 +71,7 @@ impl Sub<Duration> for RaftInstant {
     type Output = Self;
 
     fn sub(self, duration: Duration) -> Self {
-        RaftInstant { slowed: self.slowed - duration, real: self.real - duration }
+        RaftInstant { slowed: self.slowed - duration, real: self.real.saturating_sub(duration) }
     }
 }
 
@@ -200,13 +207,13 @@ mod tests {
 
     #[test]
     fn the_clock_is_slowed_by_the_factor_and_skips_a_pause() {
-        let real = Instant::now();
-        let start = RaftInstant { slowed: real, real };
+        let real = since_boot();
+        let start = RaftInstant { slowed: Instant::now(), real };
         let after = |ms, factor| start.advance(real + Duration::from_millis(ms), factor);
         assert_eq!(after(200, 1.0) - start, Duration::from_millis(200));
         assert_eq!(after(200, 8.0) - start, Duration::from_millis(25));
         assert_eq!(after(60_000, 1.0) - start, GAP_MAX);
         // The lease for reads still ends in real time.
-        assert_eq!(after(60_000, 8.0).real() - real, Duration::from_secs(60));
+        assert_eq!(after(60_000, 8.0).real - real, Duration::from_secs(60));
     }
 }

@@ -1,6 +1,7 @@
 //! One replica of one group, as its node sees it.
 
 use crate::elections::Elections;
+use crate::fitness::Fitness;
 use crate::keys::KeyPrefix;
 use crate::log::GroupLog;
 use crate::machine::State;
@@ -11,7 +12,7 @@ use crate::upload::RateLimit;
 use breakwater_build::boxed;
 use breakwater_runtime::slowdown;
 use breakwater_storage::Engine;
-use breakwater_transport::{Kind, Transport};
+use breakwater_transport::Transport;
 use breakwater_types::{GroupId, NodeName};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
@@ -160,6 +161,7 @@ pub struct Group {
     pub(crate) elections: Arc<Elections>,
     /// Whether no quorum has acknowledged this leader in time.
     pub(crate) lacks_quorum: Arc<AtomicBool>,
+    pub(crate) fitness: Arc<Fitness>,
     /// Starts the process's heartbeat timer.
     pub(crate) woken: Arc<tokio::sync::Notify>,
 }
@@ -354,7 +356,7 @@ impl Group {
         // One borrow: what it says was true at one moment.
         let metrics = self.metrics.borrow_watched();
         let acked = metrics.last_quorum_acked.filter(|_| metrics.state == ServerState::Leader)?;
-        if acked.into_inner().real().elapsed() >= self.lease
+        if acked.into_inner().real_elapsed() >= self.lease
             || metrics.current_term <= self.handed_over.load(Ordering::SeqCst)
         {
             return None;
@@ -590,8 +592,9 @@ impl Group {
             return Err(format!("{to} is not caught up"));
         }
         // Who hands over to a node that has just died leaves the group without a leader for an election's time.
-        let sign_of_life = self.transport.call(to, Kind::Ping, 0, Bytes::new(), Instant::now() + SIGN_OF_LIFE);
-        sign_of_life.await.map_err(|e| format!("{to} doesn't answer: {e}"))?;
+        if !self.is_member_fit(id, to, SIGN_OF_LIFE).await.map_err(|e| format!("{to} doesn't answer: {e}"))? {
+            return Err(format!("{to} has a damaged store or stuck workers"));
+        }
         // The lease is given away with it: followers that hear of the transfer vote at once.
         let term = self.raft.metrics().borrow_watched().current_term;
         self.handed_over.fetch_max(term, Ordering::SeqCst);
@@ -634,6 +637,7 @@ impl Group {
                 shaped(self.raft.handle_transfer_leader(transfer).await)
             }
             Request::HasFastQuorum => encode(&self.has_fast_quorum().await),
+            Request::IsFit => encode(&self.fitness.is_fit()),
             Request::Wake => {
                 self.touch_locally();
                 encode(&())

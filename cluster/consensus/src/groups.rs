@@ -1,6 +1,7 @@
 //! All groups of a process.
 
 use crate::elections::Elections;
+use crate::fitness::{Fitness, watch_fitness};
 use crate::group::{Group, GroupStatus, NEVER, Progress};
 use crate::heartbeats::send_heartbeats;
 use crate::keys::{group_range, owner};
@@ -114,6 +115,7 @@ pub struct Groups {
     failed: RwLock<HashMap<GroupId, String>>,
     pub(crate) proposals: Arc<AtomicU64>,
     woken: Arc<Notify>,
+    pub(crate) fitness: Arc<Fitness>,
     /// Replicas share it while they apply a batch; see [`Groups::pause`].
     pub(crate) applying: Arc<tokio::sync::RwLock<()>>,
 }
@@ -131,6 +133,7 @@ impl Groups {
         let groups = Arc::new(Groups {
             me,
             transport: transport.clone(),
+            fitness: Arc::new(Fitness::new(log.clone(), store.clone())),
             log,
             store,
             settings,
@@ -143,6 +146,7 @@ impl Groups {
         transport.register(Kind::Raft, peers, Arc::new(Messages(groups.clone())));
         transport.register_upload(Kind::Snapshot, peers, Arc::new(Messages(groups.clone())));
         spawn_priority(groups.clone().watch_rest());
+        spawn_priority(watch_fitness(Arc::downgrade(&groups)));
         tokio::spawn(shorten_logs(Arc::downgrade(&groups)));
         let interval = Duration::from_millis(groups.settings.heartbeat_ms);
         spawn_priority(send_heartbeats(Arc::downgrade(&groups), groups.woken.clone(), interval));
@@ -355,6 +359,7 @@ impl Groups {
             proposals: self.proposals.clone(),
             elections,
             lacks_quorum,
+            fitness: self.fitness.clone(),
             woken: self.woken.clone(),
         });
         group.apply_election_backoff();

@@ -14,12 +14,14 @@
 //! - What one member stored is never opened as another ([`Groups::start_as`]).
 //! - Raft runs on the priority runtime, by a clock that is never faster than real time ([`clock`]).
 //! - A replica whose log or store fails stops, says so in [`Group::status`], and acknowledges nothing more.
+//! - A node with a damaged store or stuck workers hands its groups over ([`fitness`]), and is rebuilt ([`scrub`]).
 //!
 //! Start reading at [`Groups`]; resting groups are in [`rest`].
 
 mod clock;
 mod coalesce;
 mod elections;
+mod fitness;
 mod group;
 mod groups;
 mod heartbeats;
@@ -33,6 +35,7 @@ mod network;
 mod rebuild;
 mod repair;
 mod rest;
+mod scrub;
 mod slow_links;
 mod snapshot;
 mod types;

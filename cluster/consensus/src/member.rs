@@ -2,12 +2,14 @@
 
 use crate::groups::raft_id_of;
 use crate::rebuild;
-use breakwater_storage::{Engine, EngineKind, KeyProvider, LogOptions, LogStore, PowerLoss, Store, StoreOptions};
+use breakwater_storage::{
+    Engine, EngineKind, KeyProvider, LogOptions, LogStore, PowerLoss, StorageError, Store, StoreOptions,
+};
 use breakwater_types::{NodeName, RaftNodeId};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 const COUNT: &str = "incarnation";
 pub(crate) const MARK: &str = "member";
@@ -48,6 +50,9 @@ pub struct Member {
     pub incarnation: u32,
     pub log: Arc<LogStore>,
     pub store: Arc<dyn Engine>,
+    data_dir: PathBuf,
+    /// See [`Member::abandon_store`].
+    abandoned: Arc<OnceLock<StorageError>>,
 }
 
 pub(crate) fn write_synced(path: &Path, text: &str) -> Result<(), OpenError> {
@@ -64,13 +69,13 @@ pub(crate) fn write_synced(path: &Path, text: &str) -> Result<(), OpenError> {
     write().map_err(|e| OpenError::File(path.to_owned(), e))
 }
 
+/// A damaged file has no words.
 fn read_words(path: &Path) -> Result<Option<Vec<u64>>, OpenError> {
-    match fs::read_to_string(path) {
-        Ok(text) => text
-            .split_whitespace()
-            .map(|word| word.parse().map_err(|_| OpenError::File(path.to_owned(), io::Error::other("not a number"))))
-            .collect::<Result<_, _>>()
-            .map(Some),
+    match fs::read(path) {
+        Ok(bytes) => {
+            let words = String::from_utf8_lossy(&bytes).split_whitespace().map(str::parse).collect::<Result<_, _>>();
+            Ok(Some(words.unwrap_or_default()))
+        }
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(OpenError::File(path.to_owned(), e)),
     }
@@ -88,24 +93,28 @@ fn identify(
     fs::create_dir_all(data_dir).map_err(|e| OpenError::File(data_dir.to_owned(), e))?;
     let count = identity_dir.join(COUNT);
     let mark = data_dir.join(MARK);
-    let small = |path: &Path, n: u64| {
-        u32::try_from(n).map_err(|_| OpenError::File(path.to_owned(), io::Error::other("not a count of disks")))
-    };
-    let known = read_words(&count)?.and_then(|words| words.first().copied());
-    let known = known.map(|n| small(&count, n)).transpose()?;
-    match (known, read_words(&mark)?.as_deref()) {
+    let counted = read_words(&count)?;
+    let words = counted.as_deref().unwrap_or_default();
+    let known = words.first().and_then(|n| u32::try_from(*n).ok());
+    let is_counted = |id| words.get(1).is_none_or(|counted| counted == id);
+    let marked = read_words(&mark)?;
+    match (known, marked.as_deref()) {
         (Some(known), Some([marked])) if u64::from(known) == *marked => return Ok((known, raft_id_of(name, known))),
-        (Some(known), Some([marked, id])) if u64::from(known) == *marked => return Ok((known, *id)),
+        (Some(known), Some([marked, id])) if u64::from(known) == *marked && is_counted(id) => return Ok((known, *id)),
+        _ if data_dir.join("log").exists() => {
+            let what = "it doesn't match the host's count of disks".to_owned();
+            return Err(StorageError::Corrupt { place: mark.display().to_string(), what }.into());
+        }
         _ => {}
     }
-    let next = known.unwrap_or(0) + 1;
+    let next = known.unwrap_or(0).saturating_add(1);
     // A host that was replaced has lost the count too: only an id at random is surely another one.
     let id = match first {
-        FirstId::Founding if next == 1 => raft_id_of(name, 1),
+        FirstId::Founding if counted.is_none() => raft_id_of(name, 1),
         FirstId::Founding | FirstId::Random => rand::random(),
     };
     // The count first: a crash in between costs a number, never uses one twice.
-    write_synced(&count, &format!("{next}\n"))?;
+    write_synced(&count, &format!("{next} {id}\n"))?;
     write_synced(&mark, &format!("{next} {id}\n"))?;
     Ok((next, id))
 }
@@ -127,8 +136,16 @@ impl Member {
 
     /// The error that stopped the log or the store, such as a full disk. Only opening them again tells what is on the disk,
     /// so the node has to restart.
-    pub fn failure(&self) -> Option<breakwater_storage::StorageError> {
-        self.log.failure().or_else(|| self.store.failure())
+    pub fn failure(&self) -> Option<StorageError> {
+        self.abandoned.get().cloned().or_else(|| self.log.failure()).or_else(|| self.store.failure())
+    }
+
+    /// Has the node restart, and rejoin its groups as a new member.
+    pub fn abandon_store(&self, what: String) {
+        if let Err(error) = rebuild::note_damage(&self.data_dir, &what) {
+            tracing::error!(%error, "failed to mark the store as damaged, it will be found again");
+        }
+        self.abandoned.get_or_init(|| StorageError::Corrupt { place: self.data_dir.display().to_string(), what });
     }
 
     pub(crate) fn open(place: &Place) -> Result<Member, OpenError> {
@@ -142,7 +159,7 @@ impl Member {
         store_options.power_loss = *power_loss;
         let log = LogStore::open(&data_dir.join("log"), log_options)?;
         let store = Store::open(&data_dir.join("state"), store_options)?;
-        Ok(Member { raft_id, incarnation, log, store })
+        Ok(Member { raft_id, incarnation, log, store, data_dir: data_dir.clone(), abandoned: Arc::default() })
     }
 }
 
@@ -176,6 +193,27 @@ mod tests {
         for damaged in ["", "x", "1 2 3", "99999999999 1"] {
             fs::write(identity.join(COUNT), damaged).unwrap();
             assert_ne!(identify(&name, &data, &identity, FirstId::Random).ok(), Some(replaced), "{damaged:?}");
+        }
+        fs::remove_dir_all(&root).unwrap();
+    }
+
+    #[test]
+    fn a_flipped_bit_never_gives_a_log_to_another_member() {
+        let root = std::env::temp_dir().join(format!("breakwater-mark-{}", std::process::id()));
+        let (data, identity) = (root.join("data"), root.join("identity"));
+        fs::create_dir_all(&identity).unwrap();
+        let open = || identify(&"n".parse().unwrap(), &data, &identity, FirstId::Founding);
+        let member = open().unwrap();
+        fs::create_dir(data.join("log")).unwrap();
+        for path in [data.join(MARK), identity.join(COUNT)] {
+            let intact = fs::read(&path).unwrap();
+            for bit in 0..8 * intact.len() {
+                let mut damaged = intact.clone();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                fs::write(&path, damaged).unwrap();
+                assert!(open().map_or_else(|error| error.is_damage(), |opened| opened == member), "{bit}");
+            }
+            fs::write(&path, intact).unwrap();
         }
         fs::remove_dir_all(&root).unwrap();
     }

@@ -45,6 +45,8 @@ pub(crate) enum Request {
     HasFastQuorum,
     /// A follower of a resting group has woken and needs heartbeats. Builds before format 9 can't read it.
     Wake,
+    /// Whether the node's store and workers work. Earlier builds can't read it, which counts as yes.
+    IsFit,
 }
 
 /// A node that lost its disk comes back under its old name and a new id: what was meant for the old one must not be

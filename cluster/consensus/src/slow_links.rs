@@ -26,7 +26,7 @@ fn is_overloaded() -> bool {
 }
 
 impl Group {
-    fn other_voters(&self) -> Vec<(u64, NodeName)> {
+    pub(crate) fn other_voters(&self) -> Vec<(u64, NodeName)> {
         self.voters().into_iter().filter(|(id, _)| *id != self.member).collect()
     }
 

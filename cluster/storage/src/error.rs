@@ -1,7 +1,7 @@
 //! What can go wrong, cut by what the caller can do about it.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Cloneable, because one failed sync is the answer to everybody who waited for it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -55,5 +55,22 @@ impl StorageError {
 impl From<breakwater_types::faults::Injected> for StorageError {
     fn from(e: breakwater_types::faults::Injected) -> Self {
         StorageError::io("a durable step", io::Error::other(e.to_string()))
+    }
+}
+
+/// The first corruption that a read has met since a store was opened.
+#[derive(Default)]
+pub(crate) struct Damage(OnceLock<StorageError>);
+
+impl Damage {
+    pub(crate) fn record<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+        if let Err(error @ StorageError::Corrupt { .. }) = &result {
+            self.0.get_or_init(|| error.clone());
+        }
+        result
+    }
+
+    pub(crate) fn get(&self) -> Option<StorageError> {
+        self.0.get().cloned()
     }
 }

@@ -36,7 +36,7 @@ const REGION: [&str; 18] = [
 ];
 
 /// The beginnings of the names in hosts' data folders.
-const DATA: [&str; 14] = [
+const DATA: [&str; 15] = [
     // Nodes export them.
     "log",
     "state",
@@ -52,6 +52,7 @@ const DATA: [&str; 14] = [
     // They concern the repair of this disk.
     "damaged",
     "watermarks",
+    "witnessed",
     "recover",
     "restore",
 ];

@@ -35,6 +35,17 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
+    /// The first corruption that a read, a write or [`Engine::scrub`] has met. The rest of the store may still work.
+    fn damage(&self) -> Option<StorageError> {
+        None
+    }
+
+    /// Reads everything, to find corruption. It passes the number of bytes of each step to `pace`, which may sleep.
+    fn scrub(&self, pace: &mut dyn FnMut(usize)) -> Result<(), StorageError> {
+        let mut all = self.scan(KeyRange { start: Vec::new(), end: None }, Direction::Forward)?;
+        all.try_for_each(|entry| entry.map(|(key, value)| pace(key.len() + value.len())))
+    }
+
     /// Everything written before the call is durable on return.
     fn sync(&self) -> Result<(), StorageError>;
 

@@ -10,12 +10,14 @@ use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Iter, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 use parking_lot::Mutex;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
 
 const NAME: &str = "fjall";
 const KEYSPACE: &str = "data";
@@ -172,6 +174,23 @@ impl FjallEngine {
     }
 }
 
+/// Returns the checksum of a table's file, or None if a merge has removed it.
+fn table_checksum(path: &Path, pace: &mut dyn FnMut(usize)) -> io::Result<Option<u128>> {
+    let mut file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result?,
+    };
+    let (mut hash, mut buffer) = (Xxh3::new(), vec![0; 64 << 10]);
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok(Some(hash.digest128()));
+        }
+        hash.update(&buffer[..count]);
+        pace(count);
+    }
+}
+
 type Range = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 fn bounds(range: KeyRange) -> Range {
@@ -222,6 +241,24 @@ impl Engine for FjallEngine {
             Some(dir) => power_loss::note(dir).map_err(|e| io_error("noting what is synced", e)),
             None => Ok(()),
         }
+    }
+
+    /// A scan would miss the filters, and the blocks that are cached.
+    fn scrub(&self, pace: &mut dyn FnMut(usize)) -> Result<(), StorageError> {
+        let tables = Vec::from_iter(
+            self.data
+                .tree
+                .current_version()
+                .iter_tables()
+                .map(|table| (table.path.clone(), table.checksum().into_u128())),
+        );
+        for (path, expected) in tables {
+            if table_checksum(&path, pace).map_err(|e| io_error("scrubbing", e))?.is_some_and(|found| found != expected)
+            {
+                return Err(StorageError::corrupt(path.display().to_string(), "its checksum differs"));
+            }
+        }
+        Ok(())
     }
 
     fn has_backlog(&self) -> bool {
@@ -299,6 +336,28 @@ mod tests {
         }
         assert!(engine.data.tree.l0_run_count() < RUNS_MERGED_HERE + MEMTABLES_WAITING);
         assert!((0..20_000).step_by(97).all(|n| engine.get(&key(n)).unwrap().is_some()));
+        drop(engine);
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn a_scrub_finds_a_flipped_bit_anywhere_in_a_table() {
+        let dir = std::env::temp_dir().join(format!("breakwater-scrub-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let engine = FjallEngine::open(&dir, 1 << 20, 1 << 20, None).unwrap();
+        let mut batch = Batch::new();
+        batch.put(b"key".to_vec(), vec![b'v'; 1_000]);
+        engine.write(&batch).unwrap();
+        engine.data.rotate_memtable_and_wait().unwrap();
+        engine.scrub(&mut drop).unwrap();
+        let path = engine.data.tree.current_version().iter_tables().next().unwrap().path.clone();
+        let intact = std::fs::read(&*path).unwrap();
+        for at in [0, intact.len() / 2, intact.len() - 1] {
+            let mut damaged = intact.clone();
+            damaged[at] ^= 1;
+            std::fs::write(&*path, damaged).unwrap();
+            assert!(engine.scrub(&mut drop).unwrap_err().is_corrupt());
+        }
         drop(engine);
         std::fs::remove_dir_all(dir).unwrap();
     }

@@ -12,7 +12,7 @@
 use super::batch::{Batch, BatchOp, Direction, KeyRange};
 use super::engine::{Engine, KEY_BYTES_MAX, Scan, SnapshotView, guarded};
 use crate::disk::{Disk, DiskFile};
-use crate::error::StorageError;
+use crate::error::{Damage, StorageError};
 use crate::seal::{Sealer, StoreHeader};
 use breakwater_types::faults;
 use bytes::Bytes;
@@ -40,6 +40,7 @@ pub(super) struct Sealed {
     inner: Arc<dyn Engine>,
     sealer: Arc<Sealer>,
     failed: RwLock<Option<StorageError>>,
+    damage: Arc<Damage>,
     syncs: Mutex<Syncs>,
     sync_ended: Condvar,
     mark_file: Arc<dyn DiskFile>,
@@ -103,6 +104,7 @@ impl Sealed {
             inner,
             sealer,
             failed: RwLock::new(None),
+            damage: Arc::default(),
             syncs: Mutex::new(Syncs { begun: found.unwrap_or(0), ended: found.unwrap_or(0), running: false }),
             sync_ended: Condvar::new(),
             mark_file,
@@ -137,7 +139,7 @@ impl Sealed {
                 *failed = Some(StorageError::stopped(e.to_string()));
             }
         }
-        result
+        self.damage.record(result)
     }
 
     fn write_inner(&self, batch: &Batch) -> Result<(), StorageError> {
@@ -160,7 +162,7 @@ impl Sealed {
     }
 }
 
-fn open_all(sealer: Arc<Sealer>, scan: Scan) -> Scan {
+fn open_all(sealer: Arc<Sealer>, damage: Arc<Damage>, scan: Scan) -> Scan {
     let mut failed = false;
     Box::new(scan.filter(|entry| !matches!(entry, Ok((key, _)) if key == MARK_KEY)).map_while(move |entry| {
         if failed {
@@ -171,7 +173,7 @@ fn open_all(sealer: Arc<Sealer>, scan: Scan) -> Scan {
             Ok((key, value))
         });
         failed = opened.is_err();
-        Some(opened)
+        Some(damage.record(opened))
     }))
 }
 
@@ -201,6 +203,14 @@ impl Engine for Sealed {
 
     fn failure(&self) -> Option<StorageError> {
         self.check().err()
+    }
+
+    fn damage(&self) -> Option<StorageError> {
+        self.damage.get()
+    }
+
+    fn scrub(&self, pace: &mut dyn FnMut(usize)) -> Result<(), StorageError> {
+        self.damage.record(self.inner.scrub(pace))
     }
 
     fn sync(&self) -> Result<(), StorageError> {
@@ -233,11 +243,12 @@ impl Engine for Sealed {
         if key == MARK_KEY {
             return Ok(None);
         }
-        self.inner.get(key)?.map(|value| self.sealer.open(key, &value)).transpose()
+        self.damage
+            .record(self.inner.get(key).and_then(|found| found.map(|value| self.sealer.open(key, &value)).transpose()))
     }
 
     fn scan(&self, range: KeyRange, direction: Direction) -> Result<Scan, StorageError> {
-        Ok(open_all(self.sealer.clone(), self.inner.scan(range, direction)?))
+        Ok(open_all(self.sealer.clone(), self.damage.clone(), self.damage.record(self.inner.scan(range, direction))?))
     }
 
     fn delete_range(&self, range: KeyRange) -> Result<(), StorageError> {
@@ -252,7 +263,11 @@ impl Engine for Sealed {
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotView>, StorageError> {
-        Ok(Box::new(SealedView { inner: self.inner.snapshot()?, sealer: self.sealer.clone() }))
+        Ok(Box::new(SealedView {
+            inner: self.inner.snapshot()?,
+            sealer: self.sealer.clone(),
+            damage: self.damage.clone(),
+        }))
     }
 
     fn name(&self) -> &'static str {
@@ -267,6 +282,7 @@ impl Engine for Sealed {
 struct SealedView {
     inner: Box<dyn SnapshotView>,
     sealer: Arc<Sealer>,
+    damage: Arc<Damage>,
 }
 
 impl SnapshotView for SealedView {
@@ -274,9 +290,10 @@ impl SnapshotView for SealedView {
         if key == MARK_KEY {
             return Ok(None);
         }
-        self.inner.get(key)?.map(|value| self.sealer.open(key, &value)).transpose()
+        self.damage
+            .record(self.inner.get(key).and_then(|found| found.map(|value| self.sealer.open(key, &value)).transpose()))
     }
     fn scan(&self, range: KeyRange, direction: Direction) -> Result<Scan, StorageError> {
-        Ok(open_all(self.sealer.clone(), self.inner.scan(range, direction)?))
+        Ok(open_all(self.sealer.clone(), self.damage.clone(), self.damage.record(self.inner.scan(range, direction))?))
     }
 }

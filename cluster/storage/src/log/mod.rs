@@ -9,13 +9,13 @@
 //! number that was durable when it was made. Each record is sealed (AES-256-GCM) under a key of its segment.
 //! - A damaged frame in front of a later frame that says it was durable; a damaged frame, header or length in any
 //!   segment but the last; a missing segment, the oldest and the newest included: the log doesn't open (`Corrupt`).
-//! - Damage that arises while the log is open shows when the entry is read: that read is `Corrupt`.
+//! - Damage that arises while the log is open shows when the entry is read, or in a scrub.
 //! - A damaged end of the last segment is cut off where nothing says that it was durable: it looks like a write that
 //!   a crash tore. After 50 ms of rest, and when it closes, the log writes a frame that says so; it isn't synced, so
 //!   for as long as the kernel keeps it in memory (some 30 s), damage to the very last synced frame *together with* a
 //!   loss of power isn't told from a torn write. Raft then finds the entry on the other replicas.
-//! - Not detected: the whole directory put back to an older state; the loss of the newest segment together with
-//!   damage to the last frame of the one before it.
+//! - Only other nodes can tell, from [`LogStore::durable_position`]: the whole directory put back to an older state; the
+//!   loss of the newest segment together with damage to the last frame of the one before it.
 
 mod format;
 mod group;

@@ -218,6 +218,16 @@ fn scan_until(segment: &Segment, until: Option<u64>, on_record: OnRecord<'_>) ->
     Ok(end)
 }
 
+/// Checks a segment of an open log, in which the frames up to `durable` are synced. Returns how many bytes it has read.
+pub(super) fn verify(segment: &Segment, next: Option<&Segment>, durable: u64) -> Result<u64, StorageError> {
+    let end = scan_until(segment, next.map(|next| next.header.previous_end), &mut |_, _, _| Ok(()))?;
+    let last = next.map_or(durable, |next| next.header.previous_sequence);
+    if end.sequence < last && !end.closed {
+        return Err(segment.corrupt(end.offset, "a damaged frame that was durable"));
+    }
+    Ok(end.offset)
+}
+
 /// Behind the end of the last segment nothing may say that more of it was durable.
 fn check_tail(segment: &Segment, end: End) -> Result<(), StorageError> {
     let mut reader = SegmentReader::new(segment);

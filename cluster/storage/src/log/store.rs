@@ -5,7 +5,7 @@ use super::segment::Segment;
 use super::state::{Command, State};
 use super::writer::{Counters, Writer};
 use super::{Done, LogBounds, LogEntry, LogOptions, LogStats};
-use crate::error::StorageError;
+use crate::error::{Damage, StorageError};
 use breakwater_types::GroupId;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -32,6 +32,8 @@ pub(super) struct Shared {
 pub struct LogStore {
     shared: Arc<Shared>,
     writer: Mutex<Option<JoinHandle<()>>>,
+    recovered: u64,
+    damage: Damage,
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
 
@@ -52,12 +54,21 @@ impl LogStore {
             .map_err(|e| StorageError::refused(format!("{} can't be locked: {e}", dir.display())))?;
         let (state, writer) = Writer::recover(dir, &options)?;
         let shared = Arc::new(Shared { state: Mutex::new(state), work: Condvar::new(), counters: Counters::default() });
+        shared.counters.durable.store(writer.durable, Ordering::Release);
+        // The new segment has taken one number.
+        let recovered = writer.durable - 1;
         let thread = {
             let shared = shared.clone();
             std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run_guarded(&shared))
         };
         let thread = thread.map_err(|e| failed("starting the writer of", e))?;
-        Ok(Arc::new(LogStore { shared, writer: Mutex::new(Some(thread)), _lock: lock }))
+        Ok(Arc::new(LogStore {
+            shared,
+            writer: Mutex::new(Some(thread)),
+            recovered,
+            damage: Damage::default(),
+            _lock: lock,
+        }))
     }
 
     /// The state, to queue something in; or `done` is told that the log has stopped.
@@ -201,7 +212,8 @@ impl LogStore {
                     let segment = segments.get(&segment).ok_or_else(|| {
                         StorageError::corrupt(format!("segment {segment}"), format!("{group}: {index} is lost"))
                     })?;
-                    let payload = segment.read_entry(offset, payload_bytes, group.0, index, term)?;
+                    let payload =
+                        self.damage.record(segment.read_entry(offset, payload_bytes, group.0, index, term))?;
                     LogEntry { index, term, payload }
                 }
             });
@@ -232,6 +244,37 @@ impl LogStore {
     /// Why the log takes nothing more, if it has stopped.
     pub fn failure(&self) -> Option<StorageError> {
         self.shared.state.lock().failed.clone()
+    }
+
+    /// The first corruption that a read or [`LogStore::scrub`] has met. The rest of the log may still work.
+    pub fn damage(&self) -> Option<StorageError> {
+        self.damage.get()
+    }
+
+    /// Reads all synced frames, as [`Engine::scrub`](crate::Engine::scrub) does.
+    pub fn scrub(&self, pace: &mut dyn FnMut(usize)) -> Result<(), StorageError> {
+        let numbers = Vec::from_iter(self.shared.state.lock().segments.keys().copied());
+        for number in numbers {
+            let durable = self.durable_position();
+            let find = |number| self.shared.state.lock().segments.get(&number).map(|state| state.segment.clone());
+            let Some(segment) = find(number) else { continue };
+            let verified = super::recover::verify(&segment, find(number + 1).as_deref(), durable);
+            // A segment that has been removed meanwhile doesn't matter.
+            if find(number).is_some() {
+                pace(self.damage.record(verified)? as usize);
+            }
+        }
+        Ok(())
+    }
+
+    /// Grows with each sync. The next start's [`LogStore::recovered_position`] is lower only if synced data was lost.
+    pub fn durable_position(&self) -> u64 {
+        self.shared.counters.durable.load(Ordering::Acquire)
+    }
+
+    /// Where the log ended when it was opened.
+    pub fn recovered_position(&self) -> u64 {
+        self.recovered
     }
 
     pub fn stats(&self) -> LogStats {

@@ -31,6 +31,8 @@ pub(super) struct Counters {
     pub(super) records: AtomicU64,
     pub(super) written_bytes: AtomicU64,
     pub(super) syncs: AtomicU64,
+    /// The sequence number of the last frame that is synced.
+    pub(super) durable: AtomicU64,
     pub(super) sync_ns: AtomicU64,
 }
 
@@ -323,6 +325,7 @@ impl Writer {
     fn sync(&mut self, shared: &Shared) -> Result<(), StorageError> {
         let start = Instant::now();
         self.sync_segment()?;
+        shared.counters.durable.store(self.durable, Ordering::Release);
         shared.counters.syncs.fetch_add(1, Ordering::Relaxed);
         shared.counters.sync_ns.fetch_add(start.elapsed().as_nanos() as u64, Ordering::Relaxed);
         shared.counters.written_bytes.store(self.upkeep.written_bytes, Ordering::Relaxed);

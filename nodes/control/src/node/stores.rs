@@ -17,7 +17,7 @@ use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, formats, rem
 use breakwater_metrics_store::MetricsService;
 use breakwater_net::Listener;
 use breakwater_node::Pages;
-use breakwater_replicas::{Exporter, restore_and_recover, restore_disk_id};
+use breakwater_replicas::{Exporter, detect_rollback, restore_and_recover, restore_disk_id};
 use breakwater_resources::{Pass, Task, TaskError, Tasks};
 use breakwater_storage::KeyProvider;
 use breakwater_types::formats::{EVENTS, Formats, METRICS};
@@ -109,6 +109,10 @@ impl Stores {
             &[NodeKind::Control],
             Default::default(),
         );
+        if breakwater_storage::BROKEN.is_none() {
+            detect_rollback(common, &member, &groups, transport).await;
+        }
+        member.watch_damage(&groups);
         restore_and_recover(common, groups.clone(), pages, backup::commands_after_loss).await?;
         backup::serve(common, Exporter::start(common, &member, &groups, transport), health.clone())?;
         pages.register(|registry| {
@@ -136,6 +140,9 @@ impl Stores {
                 status["raft_id"] = raft_id.into();
                 status["rebuilding"] = is_rebuilding(&data_dir).into();
                 health.describe(&mut status);
+                if let Some(problems) = status["problems"].as_array_mut() {
+                    problems.extend(groups.problems().into_iter().map(Into::into));
+                }
                 status
             }
         });
