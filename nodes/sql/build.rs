@@ -8,6 +8,7 @@ fn main() {
     for version in ["15", "16", "17"] {
         compile("rdsutils", &format!("rdsutils-{version}"), &[&format!("--cfg=postgresql=\"{version}\"")]);
     }
+    compile("pgcommit", "pgcommit", &[]);
     compile("mysqlutils", "mysqlutils", &[]);
     // These two use the standard library, which takes long to optimize again.
     compile("mysqlauth", "mysqlauth", &["-Clto=off"]);

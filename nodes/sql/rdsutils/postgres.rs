@@ -16,7 +16,7 @@ pub const FATAL: c_int = 22;
 const INSUFFICIENT_PRIVILEGE: c_int = 16_797_828;
 pub const PGC_SUSET: c_int = 5;
 pub const PROT_READ_WRITE: c_int = 3;
-const PGC_S_SESSION: c_int = 13;
+pub const PGC_S_SESSION: c_int = 13;
 const GUC_ACTION_SAVE: c_int = 2;
 
 /// A system catalog whose rows have owners.

@@ -2,8 +2,8 @@
 //! returns every file of the server, and would load any library as an output plugin.
 
 use crate::postgres::{
-    Datum, ERROR, FATAL, Function, FunctionCall, LOG, Oid, Opaque, PGC_SUSET, PROT_READ_WRITE, Text, bytes,
-    getpagesize, mprotect, refuse,
+    Datum, ERROR, FATAL, Function, FunctionCall, LOG, Oid, Opaque, PGC_S_SESSION, PGC_SUSET, PROT_READ_WRITE, Text,
+    bytes, getpagesize, mprotect, refuse,
 };
 use crate::roles::{as_superuser, is_granted, superuser};
 use crate::version::tags::{ALTER_SLOT, CREATE_SLOT, DROP_SLOT, IDENTIFY_SYSTEM, SHOW, START_REPLICATION};
@@ -70,6 +70,7 @@ unsafe extern "C" {
     static mut emit_log_hook: Option<unsafe extern "C" fn(*const LogMessage)>;
     static mut am_walsender: bool;
     static am_db_walsender: bool;
+    static mut application_name: Text;
     static replication_parse_result: *const c_int;
     static max_replication_slots: c_int;
     static mut fmgr_builtins: [Builtin; 0];
@@ -103,7 +104,30 @@ pub unsafe fn defer_wal_sender() {
     if am_db_walsender {
         am_walsender = false;
         RegisterXactCallback(on_transaction, null_mut());
+    } else if am_walsender {
+        RegisterXactCallback(on_physical_transaction, null_mut());
     }
+}
+
+/// Only replicas in other accounts and regions log in like this without being the superuser.
+unsafe extern "C" fn on_physical_transaction(event: c_int, _: Opaque) {
+    if event == XACT_EVENT_PRE_COMMIT && !superuser() {
+        pin_application_name();
+    }
+}
+
+/// A WAL sender with a standby's name, `gGENERATION_HOST`, would acknowledge commits in its place. A reload can't change a
+/// name from this source, and a session that streams can't either.
+unsafe fn pin_application_name() {
+    let is_reserved = match bytes(application_name) {
+        [b'g' | b'G', rest @ ..] => {
+            let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+            digits > 0 && rest.get(digits) == Some(&b'_')
+        }
+        _ => false,
+    };
+    let name = if is_reserved { c"consumer".as_ptr() } else { application_name };
+    SetConfigOption(c"application_name".as_ptr(), name, PGC_SUSET, PGC_S_SESSION);
 }
 
 /// Makes the session a WAL sender again at the end of its start-up transaction.
@@ -139,7 +163,10 @@ unsafe extern "C" fn on_log_message(message: *const LogMessage) {
             check_new_slot((*slot).plugin);
         }
         ALTER_SLOT | DROP_SLOT => check_slot((*slot).slot),
-        START_REPLICATION if (*start).kind == LOGICAL => check_slot((*start).slot),
+        START_REPLICATION if (*start).kind == LOGICAL => {
+            check_slot((*start).slot);
+            pin_application_name();
+        }
         _ => refuse(ERROR, c"only logical replication is allowed"),
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::error::SqlError;
 use crate::node::Host;
+use crate::postgres::slots;
 use crate::server_log::{self, LogFiles};
 use crate::{mount, mysql};
 use breakwater_meta::records::{from_message, to_stored};
@@ -61,6 +62,10 @@ impl EnginesHandler {
                 NodeResponse::LogEntries(server_log::entries(log, Syntax::Postgres, from).await?)
             }
             NodeRequest::LogEntries { .. } | NodeRequest::ReadCopy { .. } => return Err(SqlError::DatabaseNotFound),
+            NodeRequest::Slots { id } => NodeResponse::Slots(slots::list(&host.storage(&id)?.files())?),
+            NodeRequest::ReadSlotFile { id, path, offset } => {
+                NodeResponse::Piece(slots::read(&host.storage(&id)?.files(), &path, offset).await?)
+            }
             NodeRequest::Lags { ids } => NodeResponse::Lags(host.lags.request(ids)),
             NodeRequest::CheckEncryption => {
                 mount::check_support().await?;
@@ -97,7 +102,11 @@ impl Handler for EnginesHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
             let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            if matches!(request, NodeRequest::ReadCopy { .. }) && call.from.kind != breakwater_types::NodeKind::Sql {
+            let reads_data = matches!(
+                request,
+                NodeRequest::ReadCopy { .. } | NodeRequest::Slots { .. } | NodeRequest::ReadSlotFile { .. }
+            );
+            if reads_data && call.from.kind != breakwater_types::NodeKind::Sql {
                 return Err((Refusal::Forbidden, "only a sql-node may read a copy".to_owned()));
             }
             let response = self.respond(request).await.unwrap_or_else(|error| NodeResponse::Failed(error.to_string()));

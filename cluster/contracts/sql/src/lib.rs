@@ -226,6 +226,25 @@ pub enum NodeRequest {
         kind: LogKind,
         from: Position,
     },
+    /// Lists a PostgreSQL server's logical slots, also if it has stopped. Earlier builds refuse this request and the next.
+    Slots {
+        id: String,
+    },
+    /// Reads a piece of one of [`Slots::files`].
+    ReadSlotFile {
+        id: String,
+        path: String,
+        offset: u64,
+    },
+}
+
+/// The logical slots of a PostgreSQL server, as they are on its disk.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Slots {
+    /// Each slot's name and its state file.
+    pub states: Vec<(String, bytes::Bytes)>,
+    /// The paths and sizes of the other files that decoding needs.
+    pub files: Vec<(String, u64)>,
 }
 
 /// It is stored, so new variants go at the end.
@@ -284,6 +303,7 @@ pub enum NodeResponse {
     Versions(Vec<EngineVersion>),
     Piece(CopyPiece),
     LogEntries(Batch),
+    Slots(Slots),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -255,10 +255,13 @@ fn user_name() -> io::Result<String> {
 /// Writes all configuration files except the certificate.
 pub fn configure(programs: &Programs, folder: &Path, config: &ServerConfig) -> io::Result<()> {
     let (_, visible_dir) = programs.command(folder, "postgres");
-    let text = config.text(&visible_dir, major_version(folder));
+    let mut text = config.text(&visible_dir, major_version(folder));
+    if rdsutils::install_commit_module(programs, folder)? {
+        text = rdsutils::preload(&text, rdsutils::COMMIT_MODULE);
+    }
     let has_module = rdsutils::install(programs, folder)?;
     let module_checks_logins = has_module && major_version(folder) >= Some(rdsutils::ADMIN_OPTION_FROM);
-    let text = if has_module { rdsutils::preload(&text) } else { text };
+    let text = if has_module { rdsutils::preload(&text, rdsutils::MODULE) } else { text };
     programs.write(folder, "postgresql.conf", text.as_bytes())?;
     // A copy contains its source's version of this file.
     programs.write(folder, "postgresql.auto.conf", b"")?;

@@ -142,6 +142,7 @@ impl Database<Postgres> {
         (source, primary): (&DatabaseRecord, &Primary),
     ) -> Result<(), SqlError> {
         self.kill().await;
+        self.discard_mirrored_slots().await?;
         received_wal::remove_position(&self.folder)?;
         let (files, port) = (self.files.clone(), record.port());
         tokio::task::spawn_blocking(move || clean_up_stale_server(&files, port)).await?;

@@ -28,6 +28,7 @@ mod restore;
 mod roles;
 mod server;
 pub mod session;
+pub mod slots;
 mod starting;
 pub mod version;
 pub mod wal;
@@ -91,6 +92,7 @@ pub struct Postgres {
     /// For a replica that accepts no queries, the segment that it is replaying, and since when.
     stall: Option<(Option<String>, Instant)>,
     replication_roles: ReplicationRoles,
+    slots: slots::Mirroring,
 }
 
 /// A replica's `application_name`. It includes the generation, so that the replica can't acknowledge a previous
@@ -174,6 +176,7 @@ impl Engine for Database<Postgres> {
 
     async fn shut_down(&mut self, how: Shutdown) {
         (self.engine.session, self.engine.archiver) = (None, None);
+        self.engine.slots = slots::Mirroring::default();
         // A replica that only restarts still needs its source's WAL.
         if how == Shutdown::Kill || self.engine.server.is_none() {
             self.engine.wal_hold = None;

@@ -8,7 +8,7 @@ use super::replay::Standstill;
 use super::{CHECKPOINT_TIMEOUT, Postgres};
 use crate::database::{ACCEPT_LOSS, Database, POLL_INTERVAL, QUERY_TIMEOUT, State};
 use crate::error::SqlError;
-use crate::postgres::config::Primary;
+use crate::postgres::config::{Primary, ServerConfig};
 use crate::postgres::received_wal;
 use crate::postgres::server::Server;
 use crate::postgres::session::position;
@@ -40,12 +40,14 @@ impl Database<Postgres> {
         let generation = record.group.generation;
         let minimum = self.minimum_limits(programs).await;
         let detached = self.replica_settings(record, Primary::none(), minimum);
-        self.ensure_running(programs, detached).await?;
-        if let Err(error) = self.finish_replay().await {
-            if matches!(error, SqlError::ReplayIncomplete(_)) {
-                self.report(|report| (report.generation, report.is_running) = (generation, false));
-            }
-            return Err(error);
+        self.replay_detached(programs, detached.clone(), generation).await?;
+        // There is no row if an earlier attempt has promoted the server.
+        let end = self.query("SELECT pg_last_wal_replay_lsn() WHERE pg_is_in_recovery()", QUERY_TIMEOUT).await?;
+        if let Some(replayed) = end.first().and_then(|row| position(row[0].as_deref()?)) {
+            self.install_slots(programs, record, replayed).await?;
+        }
+        if self.engine.server.is_none() {
+            self.replay_detached(programs, detached, generation).await?;
         }
         // The promotion continues after the wait times out. The server must keep its standby settings until then.
         let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
@@ -58,6 +60,20 @@ impl Database<Postgres> {
         self.save_state(State { is_primary: true, generation, ..State::default() })?;
         // Until this checkpoint, `pg_rewind` sees the old timeline, and concludes that other servers need no rewind.
         self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await.map(|_| ())
+    }
+
+    async fn replay_detached(
+        &mut self,
+        programs: &Programs,
+        config: ServerConfig,
+        generation: u64,
+    ) -> Result<(), SqlError> {
+        self.ensure_running(programs, config).await?;
+        let result = self.finish_replay().await;
+        if matches!(result, Err(SqlError::ReplayIncomplete(_))) {
+            self.report(|report| (report.generation, report.is_running) = (generation, false));
+        }
+        result
     }
 
     async fn finish_replay(&mut self) -> Result<(), SqlError> {

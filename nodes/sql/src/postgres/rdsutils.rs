@@ -1,11 +1,12 @@
 //! Installs the module that gives the master user RDS's rights (see `rdsutils/lib.rs`) in a server's folder, with the
-//! files of the extensions that it allows.
+//! files of the extensions that it allows, and the module that protects commits (see `pgcommit/lib.rs`).
 
 use crate::postgres::version::major_version;
 use breakwater_supervisor::Programs;
 use rustix::fs::StatVfsMountFlags;
 use std::fs;
 use std::io;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +21,9 @@ pub const ADMIN_OPTION_FROM: u32 = 16;
 const FOLDER: &str = "rds";
 /// The module's path, relative to the server's folder.
 pub const MODULE: &str = "rds/rdsutils.so";
+pub const COMMIT_MODULE: &str = "rds/pgcommit.so";
+const COMMIT_LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pgcommit.so"));
+const COMMIT_VERSIONS: RangeInclusive<u32> = 13..=18;
 
 /// The extensions that RDS offers and PostgreSQL doesn't trust. Missing on purpose: pageinspect and pg_walinspect read
 /// raw files, earthdistance's script can be made to run a user's expressions, and refint builds unsafe SQL.
@@ -79,11 +83,16 @@ pub fn supports(major: u32) -> bool {
     LIBRARIES.iter().any(|(version, _)| *version == major)
 }
 
-/// The major version and the module of the server in this folder, if it can load one.
-fn library_for(folder: &Path) -> Option<(u32, &'static [u8])> {
+/// The major version of the server in this folder, if it can load modules from there.
+fn version_for_modules(folder: &Path) -> Option<u32> {
     let can_load = cfg!(target_pointer_width = "64")
         && rustix::fs::statvfs(folder).is_ok_and(|disk| !disk.f_flag.contains(StatVfsMountFlags::NOEXEC));
-    let major = major_version(folder).filter(|_| can_load)?;
+    major_version(folder).filter(|_| can_load)
+}
+
+/// The major version and the module of the server in this folder, if it can load one.
+fn library_for(folder: &Path) -> Option<(u32, &'static [u8])> {
+    let major = version_for_modules(folder)?;
     LIBRARIES.into_iter().find(|(version, _)| *version == major)
 }
 
@@ -110,12 +119,25 @@ pub fn install(programs: &Programs, folder: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Adds the module to the libraries that `postgresql.conf` preloads. The last line for a setting counts.
-pub fn preload(config: &str) -> String {
+/// Like [`install`], for [`COMMIT_MODULE`].
+pub fn install_commit_module(programs: &Programs, folder: &Path) -> io::Result<bool> {
+    if !version_for_modules(folder).is_some_and(|major| COMMIT_VERSIONS.contains(&major)) {
+        return Ok(false);
+    }
+    match write(programs, folder, Path::new(COMMIT_MODULE), COMMIT_LIBRARY) {
+        Err(error) if !folder.join(COMMIT_MODULE).exists() => return Err(error),
+        Err(error) => tracing::warn!(%error, "failed to update pgcommit, using the existing file"),
+        Ok(()) => {}
+    }
+    Ok(true)
+}
+
+/// Puts a module before the libraries that `postgresql.conf` preloads. The last line for a setting counts.
+pub fn preload(config: &str, module: &str) -> String {
     let mut values = config.lines().filter_map(|line| line.strip_prefix("shared_preload_libraries = '"));
     let others = values.next_back().and_then(|value| value.strip_suffix('\'')).unwrap_or_default().trim();
     let separator = if others.is_empty() { "" } else { "," };
-    format!("{config}shared_preload_libraries = '{MODULE}{separator}{others}'\n")
+    format!("{config}shared_preload_libraries = '{module}{separator}{others}'\n")
 }
 
 /// Where the extensions of a server's program are: with Debian's layout, with conda-forge's, and after `make install`.
@@ -173,7 +195,7 @@ mod tests {
 
     #[test]
     fn the_module_is_loaded_before_the_libraries_of_the_user() {
-        let last = |config: &str| preload(config).lines().next_back().unwrap().to_owned();
+        let last = |config: &str| preload(config, MODULE).lines().next_back().unwrap().to_owned();
         for config in ["port = '1'\n", "shared_preload_libraries = ''\n"] {
             assert_eq!(last(config), "shared_preload_libraries = 'rds/rdsutils.so'");
         }

@@ -122,6 +122,7 @@ impl Database<Postgres> {
             }
         }
         if record.source.is_none() {
+            self.mirror_slots(record);
             return Ok(());
         }
         if self.full_since.is_none() && self.has_diverged(record, &source).await? {

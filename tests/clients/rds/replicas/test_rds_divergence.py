@@ -79,7 +79,7 @@ def test_replicas_that_are_ahead_of_the_new_primary_are_copied_again_or_keep_the
             # A receiver that was stopped while reading reads on: the commit comes after its connection has timed out.
             senders = "SELECT count(*) FROM pg_stat_replication"
             wait_for("only the replicas are connected", lambda: ask(session, rds, instance, senders) == [(2,)])
-            ask(session, rds, instance, "SET synchronous_commit = local; INSERT INTO written VALUES ('lost')")
+            ask(session, rds, instance, "SET synchronous_commit = off; INSERT INTO written VALUES ('lost')")
             wait_for("the replicas have it", lambda: all(("lost",) in ask(session, rds, one, ROWS) for one in folders))
             chaos("kill", host(primary))
             undo.callback(chaos, "start", host(primary))
