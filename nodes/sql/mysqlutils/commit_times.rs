@@ -6,8 +6,8 @@
 //! records and removes old files.
 
 use crate::files::{self, Log};
-use crate::libc::{self, O_CLOEXEC, O_CREAT};
-use core::ffi::{c_int, c_void};
+use crate::libc::{self, O_CLOEXEC, O_CREAT, O_WRONLY};
+use core::ffi::c_int;
 use core::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 
 /// A file has the records of the sequence numbers that differ only in this many bits. The others are its name.
@@ -15,7 +15,6 @@ const FILE_BITS: u32 = 16;
 /// The server runs in its data directory.
 const PATH: [u8; 29] = *b"../commit-times/000000000000\0";
 const NAME_DIGITS: usize = 12;
-const O_WRONLY: c_int = 1;
 const O_APPEND: c_int = 0o2_000;
 const CLOCK_REALTIME: c_int = 0;
 const GTID_EVENT: u8 = 162;
@@ -70,13 +69,8 @@ fn gtid(bytes: &[u8; PREFIX_BYTES]) -> Option<(u64, u64)> {
 }
 
 /// Appends the sequence number, the server id, the Unix microseconds and a check value. A failure costs only precision.
-///
-/// # Safety
-/// If `fd` is a log, `from` must be valid for `length` bytes.
-pub unsafe fn before_write(fd: c_int, from: *const c_void, length: usize) {
-    let Some(log) = Log::of(fd).filter(|_| length >= PREFIX_BYTES) else { return };
-    // SAFETY: the buffer is at least this long.
-    let Some((server, number)) = gtid(unsafe { &*from.cast() }) else { return };
+pub fn before_write(log: Log, bytes: &[u8]) {
+    let Some((server, number)) = bytes.first_chunk().and_then(gtid) else { return };
     let mut time = [0_i64; 2];
     // SAFETY: `time` has the layout of `timespec`.
     unsafe { clock_gettime(CLOCK_REALTIME, &raw mut time) };

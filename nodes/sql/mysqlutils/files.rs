@@ -1,7 +1,7 @@
 //! Overrides the functions with which servers open, write and close files and sockets, and tracks their logs.
 
-use crate::libc::{EMFILE, O_ACCMODE, O_CREAT, O_RDONLY, set_errno};
-use crate::{commit_times, relay_log};
+use crate::libc::{EMFILE, O_ACCMODE, O_CLOEXEC, O_CREAT, O_RDONLY, O_WRONLY, set_errno};
+use crate::{commit_times, relay_log, replicas, responses, standby};
 use core::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use core::sync::atomic::{AtomicU8, Ordering};
 
@@ -15,9 +15,16 @@ pub enum Log {
     Relay,
 }
 
+/// A socket to which a binary log has been sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reader {
+    Standby = 3,
+    Other,
+}
+
 const NEW_TABLESPACE: u8 = u8::MAX;
 
-/// For each descriptor, its [`Log`], [`NEW_TABLESPACE`] or zero.
+/// For each descriptor, its [`Log`], its [`Reader`], [`NEW_TABLESPACE`] or zero.
 static KINDS: [AtomicU8; DESCRIPTORS_MAX] = [const { AtomicU8::new(0) }; DESCRIPTORS_MAX];
 
 fn slot(fd: c_int) -> Option<&'static AtomicU8> {
@@ -26,6 +33,25 @@ fn slot(fd: c_int) -> Option<&'static AtomicU8> {
 
 pub fn is_new_tablespace(fd: c_int) -> bool {
     slot(fd).is_some_and(|slot| slot.load(Ordering::Acquire) == NEW_TABLESPACE)
+}
+
+impl Reader {
+    pub fn is(self, fd: c_int) -> bool {
+        slot(fd).is_some_and(|slot| slot.load(Ordering::Acquire) == self as u8)
+    }
+
+    pub fn assign(self, fd: c_int) {
+        slot(fd).inspect(|slot| slot.store(self as u8, Ordering::Release));
+    }
+}
+
+/// Creates an empty file for the node to find. If that fails, `errno` has the cause.
+pub fn create(path: &CStr) -> bool {
+    // SAFETY: the path is NUL-terminated, and nothing else uses the descriptor.
+    unsafe {
+        let fd = open(path.as_ptr(), O_WRONLY | O_CREAT | O_CLOEXEC, 0o600);
+        fd >= 0 && close(fd) == 0
+    }
 }
 
 impl Log {
@@ -59,8 +85,11 @@ fn opened(fd: c_int, path: &CStr, flags: c_int) -> c_int {
         }
         None => {}
     }
-    if log == Some(Log::Relay) && flags & O_CREAT != 0 {
-        relay_log::sync_folder(path.strip_suffix(name).unwrap_or_default());
+    match log {
+        Some(Log::Relay) if flags & O_CREAT != 0 => relay_log::sync_folder(path.strip_suffix(name).unwrap_or_default()),
+        Some(Log::Binary) if flags & O_CREAT != 0 => responses::begin_binary_log(),
+        None if Log::named(name) == Some(Log::Binary) => replicas::record_read(),
+        _ => {}
     }
     fd
 }
@@ -105,13 +134,37 @@ pub unsafe extern "C" fn close(fd: c_int) -> c_int {
 /// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn write(fd: c_int, from: *const c_void, length: usize) -> isize {
-    relay_log::before_write(fd);
+    before_write(fd);
     let write = original!(c"write" as unsafe extern "C" fn(c_int, *const c_void, usize) -> isize);
-    // SAFETY: the caller's arguments are passed on unchanged.
-    unsafe {
-        commit_times::before_write(fd, from, length);
-        write(fd, from, length)
+    let Some(log) = Log::of(fd).filter(|_| length > 0) else {
+        // SAFETY: the caller's arguments are passed on unchanged.
+        return unsafe { write(fd, from, length) };
+    };
+    // SAFETY: the caller provides a valid buffer.
+    let bytes = unsafe { core::slice::from_raw_parts(from.cast::<u8>(), length) };
+    if log == Log::Relay {
+        standby::before_relay_write(bytes);
     }
+    commit_times::before_write(log, bytes);
+    // SAFETY: the caller's arguments are passed on unchanged.
+    let written = unsafe { write(fd, from, length) };
+    if log == Log::Binary {
+        responses::after_binary_write(bytes.get(..usize::try_from(written).unwrap_or(0)).unwrap_or(bytes));
+    }
+    written
+}
+
+/// OpenSSL sends with `write`.
+fn before_write(fd: c_int) {
+    relay_log::before_write(fd);
+    replicas::before_output(fd);
+    responses::before_output(fd);
+}
+
+fn before_send(fd: c_int) {
+    relay_log::before_send();
+    replicas::before_output(fd);
+    responses::before_output(fd);
 }
 
 /// Defines functions that call `$hook` with their descriptor, and then the original.
@@ -130,9 +183,9 @@ macro_rules! override_output {
 }
 
 override_output! {
-    writev, c"writev", relay_log::before_write, (parts: *const c_void, count: c_int);
-    send, c"send", relay_log::before_send, (from: *const c_void, length: usize, flags: c_int);
-    sendmsg, c"sendmsg", relay_log::before_send, (message: *const c_void, flags: c_int);
-    sendto, c"sendto", relay_log::before_send,
+    writev, c"writev", before_write, (parts: *const c_void, count: c_int);
+    send, c"send", before_send, (from: *const c_void, length: usize, flags: c_int);
+    sendmsg, c"sendmsg", before_send, (message: *const c_void, flags: c_int);
+    sendto, c"sendto", before_send,
         (from: *const c_void, length: usize, flags: c_int, address: *const c_void, address_length: u32);
 }

@@ -4,9 +4,10 @@ use crate::files::blocking;
 use crate::storage::Storage;
 use breakwater_server_logs::{Batch, Position, Syntax};
 use breakwater_sql_contract::{LogFile, LogPortion};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -14,6 +15,7 @@ use std::time::UNIX_EPOCH;
 const PORTION_BYTES_MAX: u64 = 1 << 20;
 /// A log is rotated at this size. One previous file is retained.
 const LOG_BYTES_MAX: u64 = 16 << 20;
+const BLOCK_BYTES: u64 = 4_096;
 
 /// The file that receives a server's output.
 pub fn path(storage: &Storage, id: &str) -> PathBuf {
@@ -31,15 +33,26 @@ fn open(path: &Path, access: OFlags) -> io::Result<File> {
     if file.metadata()?.is_file() { Ok(file) } else { Err(io::ErrorKind::NotFound.into()) }
 }
 
-/// Copies and truncates a log that is too large, because the server keeps appending to the same file.
+/// Copies a log to the previous file, and removes what was copied, while the server keeps appending to it.
+fn move_contents(log: &Path) -> io::Result<()> {
+    let mut file = open(log, OFlags::RDWR)?;
+    let mut copy = open(&previous(log), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?;
+    let copied = io::copy(&mut file, &mut copy)?;
+    // ext4 and XFS can remove the start of a file, in whole blocks that end before the file does. The rest of what was
+    // copied becomes zeros, which readers skip.
+    let removed = copied.saturating_sub(1) / BLOCK_BYTES * BLOCK_BYTES;
+    if fallocate(&file, FallocateFlags::COLLAPSE_RANGE, 0, removed).is_ok() {
+        return file.write_all_at(&vec![0; (copied - removed) as usize], 0);
+    }
+    // A line that is written between these two calls is lost. Closing the copy can be slow, so it comes afterwards.
+    io::copy(&mut file, &mut copy)?;
+    file.set_len(0)
+}
+
+/// Rotates a log that is too large.
 pub fn rotate(log: &Path) {
-    let copy_and_truncate = || {
-        let mut file = open(log, OFlags::RDWR)?;
-        io::copy(&mut file, &mut open(&previous(log), OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?)?;
-        file.set_len(0)
-    };
     if fs::symlink_metadata(log).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX)
-        && let Err(error) = blocking(copy_and_truncate)
+        && let Err(error) = blocking(|| move_contents(log))
     {
         tracing::warn!(log = %log.display(), %error, "failed to rotate server log, will retry");
     }
@@ -114,7 +127,7 @@ fn read_portion(mut file: File, from: Option<u64>, lines_max: usize) -> io::Resu
         }
     }
     let end_offset = begin + end as u64;
-    let text = String::from_utf8_lossy(&read[start..end]).into_owned();
+    let text = String::from_utf8_lossy(&read[start..end]).trim_start_matches('\0').to_owned();
     Ok(LogPortion { text, end_offset, has_more: end_offset < bytes })
 }
 
@@ -159,7 +172,34 @@ mod tests {
         assert!(logs.list().len() == 1 && logs.portion("log.1", None, 9).is_err());
         fs::remove_file(previous(&log)).unwrap();
         rotate(&log);
-        assert_eq!([bytes(&log), bytes(&previous(&log))], [0, LOG_BYTES_MAX + 1]);
+        assert_eq!(bytes(&previous(&log)), LOG_BYTES_MAX + 1);
+        assert_eq!(logs.portion("log", None, 9).unwrap().unwrap().text, "");
+        fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn lines_that_are_written_during_a_rotation_are_retained() {
+        use std::io::Write;
+
+        let folder = std::env::temp_dir().join(format!("breakwater-log-{:08x}", rand::random::<u32>()));
+        fs::create_dir(&folder).unwrap();
+        let log = folder.join("general.log");
+        let mut writer = File::options().create(true).append(true).open(&log).unwrap();
+        writer.set_len(2 * BLOCK_BYTES).unwrap();
+        if fallocate(&writer, FallocateFlags::COLLAPSE_RANGE, 0, BLOCK_BYTES).is_ok() {
+            writer.set_len(LOG_BYTES_MAX + 1).unwrap();
+            let mut written = String::new();
+            std::thread::scope(|scope| {
+                let rotation = scope.spawn(|| rotate(&log));
+                while !rotation.is_finished() {
+                    let line = format!("{}\n", written.len());
+                    writer.write_all(line.as_bytes()).unwrap();
+                    written.push_str(&line);
+                }
+            });
+            let files = [previous(&log), log].map(|path| fs::read_to_string(path).unwrap());
+            assert!(files.each_ref().map(|text| text.trim_start_matches('\0')).concat() == written);
+        }
         fs::remove_dir_all(folder).unwrap();
     }
 }

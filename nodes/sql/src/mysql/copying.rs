@@ -1,6 +1,6 @@
 //! Replaces a replica's files with a copy of the server that it will follow.
 
-use super::home::{self, DATA};
+use super::home::{self, DATA, NEEDS_COPY};
 use super::relay_logs::{self, SAVED};
 use super::server::vacate;
 use super::stream::Upstream;
@@ -27,6 +27,7 @@ impl Database<Mysql> {
         relay_logs::discard(&self.files)?;
         home::remove(&self.files.join(SAVED))?;
         home::remove(&self.files.join(DATA))?;
+        home::remove(&self.files.join(NEEDS_COPY))?;
         Ok(relay_logs::clear_required(&self.folder)?)
     }
 

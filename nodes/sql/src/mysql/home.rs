@@ -23,6 +23,12 @@ pub const CLIENT_CONFIG: &str = "run/client.cnf";
 pub const INIT_FILE: &str = "run/init.sql";
 pub const SOCKET: &str = "run/socket";
 pub const PID_FILE: &str = "run/pid";
+/// It exists while commits wait for a standby. The preloaded library requests barriers in it.
+pub const BARRIERS: &str = "run/barriers";
+/// The server was last started to replicate as a standby.
+pub const IS_STANDBY: &str = "run/is-standby";
+/// The preloaded library creates it when a standby is sent a statement that it can't repeat exactly.
+pub const NEEDS_COPY: &str = "run/needs-copy";
 pub const CA: &str = "run/ca.crt";
 /// The CA of a source in another region.
 pub const SOURCE_CA: &str = "run/source-ca.crt";

@@ -8,11 +8,13 @@
 
 mod accounts;
 mod archive;
+mod barriers;
 pub mod binlog;
 mod config;
 mod copying;
 mod creation;
 mod dialect;
+mod events;
 mod external;
 mod gtid;
 mod home;
@@ -37,6 +39,8 @@ mod server;
 mod session;
 mod sources;
 mod stalls;
+#[cfg(test)]
+mod statement_tests;
 mod stream;
 mod time_zones;
 mod tls;

@@ -3,68 +3,17 @@
 use super::dialect::Dialect;
 use super::home;
 use super::running::{Access, Running};
-use super::session::Session;
 use super::tools::Tools;
 use super::{Mysql, master_user};
-use crate::database::{Database, POLL_INTERVAL, QUERY_TIMEOUT, SYNC_TIMEOUT};
+use crate::database::{Database, POLL_INTERVAL, SYNC_TIMEOUT};
 use crate::error::SqlError;
 use breakwater_sql_contract::DatabaseRecord;
-use breakwater_supervisor::Timeout;
-use std::path::PathBuf;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
-/// A barrier waits until the standby acknowledges it, or is dropped.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// A replica reconnects once a second, so a restarted primary usually has its standby back within this time.
 const RESTART_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
-const HAS_TABLE: &str =
-    "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'mysql' AND table_name = 'rds_heartbeat2'";
-const CREATE_TABLE: &str =
-    "CREATE TABLE IF NOT EXISTS mysql.rds_heartbeat2 (id INT PRIMARY KEY, value BIGINT NOT NULL) ENGINE = InnoDB";
-/// A row that doesn't change wouldn't be logged.
-const COMMIT: &str = "INSERT INTO mysql.rds_heartbeat2 VALUES (1, UNIX_TIMESTAMP() * 1000)
-    ON DUPLICATE KEY UPDATE value = GREATEST(value + 1, UNIX_TIMESTAMP() * 1000)";
-
-/// A commit of this node. The standby receives transactions in order, so its acknowledgement covers all earlier ones,
-/// including those that began before commits had to wait.
-pub struct Barrier(JoinHandle<Result<(), SqlError>>);
-
-impl Drop for Barrier {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-impl Barrier {
-    async fn commit(home: PathBuf, record: DatabaseRecord) -> Result<(), SqlError> {
-        let mut session = Session::open(&home, &record).await?;
-        if session.value(HAS_TABLE, QUERY_TIMEOUT).await? == "0" {
-            session.replicated(CREATE_TABLE, BARRIER_TIMEOUT).await?;
-        }
-        let name = session.dialect.choose("Rpl_semi_sync_master_no_tx", "Rpl_semi_sync_source_no_tx");
-        let unacknowledged = format!("SHOW GLOBAL STATUS LIKE '{name}'");
-        loop {
-            let before = session.query(&unacknowledged, BARRIER_TIMEOUT).await?;
-            session.replicated(COMMIT, BARRIER_TIMEOUT).await?;
-            // In MariaDB, a client that cancels its own wait also ends those of the commits in its group.
-            if session.query(&unacknowledged, BARRIER_TIMEOUT).await? == before {
-                return Ok(());
-            }
-        }
-    }
-}
 
 impl Running {
-    /// Starts a barrier unless one is pending, and returns whether it completes within the timeout.
-    async fn pass_barrier(&mut self, timeout: Duration) -> Result<bool, SqlError> {
-        let start = || Barrier(tokio::spawn(Barrier::commit(self.home.clone(), self.record.clone())));
-        let barrier = self.barrier.get_or_insert_with(start);
-        let Some(result) = Timeout::for_response(timeout, None).run(&mut barrier.0).await else { return Ok(false) };
-        self.barrier = None;
-        result?.map(|()| true)
-    }
-
     pub async fn synchronize_standby(&mut self) -> Result<bool, SqlError> {
         // An earlier barrier may have completed without waiting.
         self.barrier = None;
@@ -98,7 +47,7 @@ impl Database<Mysql> {
         if self.running()?.waits != Some(record.group.standby.is_some()) {
             return Err(SqlError::NotReady("the server hasn't applied the change of its standby".to_owned()));
         }
-        if self.release_stalled_commits(revision, record).await? {
+        if self.release_responses(revision, record).await? || self.release_stalled_commits(revision, record).await? {
             return Ok(());
         }
         self.update_accounts(record).await?;

@@ -3,13 +3,13 @@
 //! If it can't apply one of them, it reports [`SqlError::ReplayIncomplete`] and keeps trying. The previous primary then
 //! resumes, if it is alive.
 
-use super::Mysql;
 use super::dialect::Dialect;
-use super::home::{self, TEMPORARY};
+use super::home::{self, IS_STANDBY, NEEDS_COPY, TEMPORARY};
 use super::relay_logs::{self, SAVED};
 use super::running::{Access, Role};
 use super::server::disconnect_users;
 use super::tools::Tools;
+use super::{Mysql, events};
 use crate::database::{ACCEPT_LOSS, Database, POLL_INTERVAL, QUERY_TIMEOUT, State};
 use crate::error::SqlError;
 use breakwater_sql_contract::DatabaseRecord;
@@ -56,6 +56,11 @@ impl Database<Mysql> {
             // commit in the replica's domain, which failovers and restores don't count.
             disconnect_users(running.session().await?).await?;
         }
+        // As at AWS, the events of a promoted read replica stay disabled.
+        if running.home.join(IS_STANDBY).exists() {
+            events::restore(running.session().await?).await?;
+        }
+        home::remove(&running.home.join(NEEDS_COPY))?;
         running.tasks = None;
         self.save_state(State { is_primary: true, generation, ..State::default() })?;
         // The operator's decision applies to one promotion.
@@ -88,6 +93,9 @@ impl Database<Mysql> {
                 return Ok(());
             }
             running.read_status().await?;
+            if running.is_applier_blocked(&required, false).await? {
+                return Err(SqlError::ReplayIncomplete(format!("transaction {}", running.position.count(dialect))));
+            }
             let status = &running.stream.status;
             let is_working = || status.is_delaying || Activity::of(running.server.pid).is_working();
             let unchanged = running.stream.standstill.take().filter(|(position, _)| *position == running.position);

@@ -2,6 +2,7 @@
 
 use super::dialect::Dialect;
 use super::gtid::Position;
+use super::home::{IS_STANDBY, NEEDS_COPY};
 use super::relay_logs::{self, SAVED};
 use super::running::{Access, Role};
 use super::sources::Source;
@@ -21,6 +22,7 @@ const STANDBY_TIMEOUT: Duration = Duration::from_secs(5);
 const STANDBY_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// An endpoint hides its failovers, and MySQL follows a server that lacks some of its transactions without an error.
 const EXTERNAL_VERIFY_INTERVAL: Duration = Duration::from_secs(10);
+const BLOCKED: &str = "makes no progress with its source's transactions";
 const DIVERGED: &str = "has diverged from its source";
 
 /// The reason why a replica needs a new copy, if it does.
@@ -154,10 +156,16 @@ impl Database<Mysql> {
         if was_reset {
             return Ok(Some("has had its binary log reset"));
         }
+        if running.home.join(NEEDS_COPY).exists() {
+            return Ok(Some("can't repeat an ALTER TABLE with the same result"));
+        }
         if stream.upstream.is_some() && record.source.is_some() && (status.was_stopped_by_user() || is_changing) {
             return Ok(None);
         }
         if is_current && status.is_applying && status.receiver != Receiver::Stopped {
+            if !is_full && running.is_applier_blocked(&status.received, upstream.is_for_standby).await? {
+                return Ok(Some(BLOCKED));
+            }
             if status.receiver == Receiver::Streaming && needs_verification {
                 return self.verify(record, source).await;
             }
@@ -224,7 +232,11 @@ impl Database<Mysql> {
             match self.drain(tools).await {
                 Ok(()) => relay_logs::clear_required(&self.folder)?,
                 // The primary sends the transactions again. Until they are applied, this server can't be promoted.
-                Err(SqlError::ReplayIncomplete(_)) if record.group.standby.as_ref() != Some(&self.host.region.me) => {}
+                Err(SqlError::ReplayIncomplete(_)) if record.group.standby.as_ref() != Some(&self.host.region.me) => {
+                    if self.running()?.waits_for_prepared_transaction().await? {
+                        return Ok(Some(BLOCKED));
+                    }
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -242,6 +254,12 @@ impl Database<Mysql> {
             self.save_state(State { generation: source.record.group.generation, ..self.state.clone() })?;
         }
         home::write(&tools.programs, &self.files, upstream.ca_file(), upstream.ca_pem.as_bytes())?;
+        if !upstream.is_for_standby {
+            home::remove(&self.files.join(IS_STANDBY))?;
+        } else if !self.files.join(IS_STANDBY).exists() {
+            home::write(&tools.programs, &self.files, IS_STANDBY, b"")?;
+            std::fs::File::open(self.files.join(home::RUN))?.sync_all()?;
+        }
         tracing::info!(database = self.id, source = %upstream.address, engine = %dialect.engine(), "starting replication");
         self.running()?.start_stream(upstream).await.map(|()| None)
     }

@@ -1,10 +1,10 @@
 //! Starts a database's server, and tracks what has been applied to it since.
 
 use super::accounts::{self, Account};
+use super::barriers::{Barrier, delay_responses};
 use super::config::{Options, ServerConfig, option};
 use super::dialect::Dialect;
 use super::gtid::Position;
-use super::primary::Barrier;
 use super::server::Server;
 use super::session::{Rows, Session};
 use super::stalls::Stall;
@@ -61,6 +61,7 @@ pub struct Running {
     /// The master user's password verifier, as last applied.
     pub verifier: String,
     pub barrier: Option<Barrier>,
+    pub delays_responses_since: Option<Instant>,
     pub stall: Stall,
     pub stream: Stream,
     pub tasks: Option<archive::Tasks>,
@@ -98,6 +99,7 @@ impl Running {
     pub async fn set_waits(&mut self, waits: bool) -> Result<(), SqlError> {
         if self.waits != Some(waits) {
             self.waits = None;
+            delay_responses(&self.home, waits)?;
             self.query(&format!("SET GLOBAL {} = {}", self.dialect.waits_variable(), u8::from(waits))).await?;
             self.waits = Some(waits);
         }
@@ -144,6 +146,7 @@ impl Database<Mysql> {
         let (dialect, waits) = (tools.dialect(), role == Role::Primary && record.group.standby.is_some());
         self.prepare_relay_logs(dialect, record, role).await?;
         home::create(&tools.programs, &self.files)?;
+        delay_responses(&self.files, waits)?;
         tls::install(&self.host, tools, &self.files, record)?;
         let iam_auth = iam_auth::Listener::start(self.host.clone(), self.id.clone(), &tools.programs, &self.files)?;
         let mut overrides = tls::options(&tools.visible(&self.files));
@@ -191,6 +194,7 @@ impl Database<Mysql> {
             was_reset: false,
             verifier: String::new(),
             barrier: None,
+            delays_responses_since: None,
             stall: Stall::default(),
             stream: Stream::default(),
             tasks: None,

@@ -8,6 +8,7 @@ use super::session::{Session, quoted};
 use crate::database::{QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT};
 use crate::error::SqlError;
 use breakwater_sql_contract::Secret;
+use breakwater_supervisor::Activity;
 use breakwater_types::NodeName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,6 +24,11 @@ const REPLICA_TIMEOUT_S: u32 = 20;
 const LOGIN: [&str; 2] = ["USER", "PASSWORD"];
 const CAUGHT_UP_LAG: Duration = Duration::from_secs(1);
 const USER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an applier may wait for a lock while a prepared XA transaction exists.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a standby may be idle with transactions to apply. A copy for a read replica blocks it briefly.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+const LOCK_WAITS: &str = "SELECT count(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'";
 
 /// A server to replicate from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,6 +137,15 @@ pub struct Stream {
     pub half_stopped_since: Option<Instant>,
     /// The position at which the applier stands still, and since when.
     pub standstill: Option<(Position, Instant)>,
+    backlog: Option<Backlog>,
+}
+
+/// Transactions have been received, and the applier has completed none.
+struct Backlog {
+    position: Position,
+    since: Instant,
+    idle_since: Instant,
+    is_blocked: bool,
 }
 
 impl Stream {
@@ -160,6 +175,33 @@ impl Running {
             self.stream.verified_at = None;
         }
         Ok(())
+    }
+
+    /// Whether the applier will never continue. To find a row in a table without a key, it locks others than its source did.
+    /// If a prepared XA transaction has one of those, that transaction's commit is further on in the relay log.
+    pub async fn is_applier_blocked(&mut self, received: &Position, is_standby: bool) -> Result<bool, SqlError> {
+        let now = Instant::now();
+        let unchanged = self.stream.backlog.take().filter(|backlog| backlog.position == self.position);
+        if self.position.includes(self.dialect, received) {
+            return Ok(false);
+        }
+        let Some(mut backlog) = unchanged else {
+            self.stream.backlog =
+                Some(Backlog { position: self.position.clone(), since: now, idle_since: now, is_blocked: false });
+            return Ok(false);
+        };
+        if !is_standby || Activity::of(self.server.pid).is_working() {
+            backlog.idle_since = now;
+        }
+        if !backlog.is_blocked && now - backlog.since > LOCK_WAIT_MAX {
+            backlog.is_blocked = now - backlog.idle_since > IDLE_MAX || self.waits_for_prepared_transaction().await?;
+        }
+        Ok(self.stream.backlog.insert(backlog).is_blocked)
+    }
+
+    pub async fn waits_for_prepared_transaction(&mut self) -> Result<bool, SqlError> {
+        Ok(self.session().await?.value(LOCK_WAITS, QUERY_TIMEOUT).await? != "0"
+            && !self.query("XA RECOVER").await?.is_empty())
     }
 
     /// From here on the server acknowledges nothing, which fences its primary.

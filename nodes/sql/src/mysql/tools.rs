@@ -128,7 +128,8 @@ impl Tools {
                 --init-command="SET SESSION $settings" >/dev/null"#;
         let mut command = self.command(home, "/bin/bash");
         command.args(["-c", script]).args([decoder, client].map(|name| self.programs.bin().join(name)));
-        let own = self.dialect().choose(", system_versioning_alter_history = KEEP", "");
+        // Only a prepared XA transaction can hold a lock, and its commit would come later in the same replay.
+        let own = self.dialect().choose(", innodb_lock_wait_timeout = 2, system_versioning_alter_history = KEEP", "");
         command.arg(CLIENT_CONFIG).arg(format!("{REPLAY_SETTINGS}{own}")).args(arguments);
         Ok(run_command(command, decoder, REPLAY_TIMEOUT).await.map(drop)?)
     }

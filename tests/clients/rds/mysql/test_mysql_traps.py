@@ -4,7 +4,9 @@ import contextlib
 import os
 import pathlib
 import signal
-from concurrent.futures import ThreadPoolExecutor
+import struct
+import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pymysql
 import pytest
@@ -99,6 +101,19 @@ class Pair:
 
     def wait_for_promotion(self):
         wait_for("the standby is promoted", lambda: zones(self.rds, self.instance)[0] == self.zones[1])
+
+    def fail_over(self):
+        """Waits until the standby has applied everything, so that a failover is possible."""
+        def is_in_sync():
+            position = f"SELECT @@{'gtid_binlog_pos' if self.is_mariadb else 'gtid_executed'}"
+            with contextlib.suppress(pymysql.Error, OSError):
+                applied = self.standby.execute(position) == self.primary.execute(position)
+                return applied and zones(self.rds, self.instance) == self.zones
+
+        wait_for("the standby is in sync", is_in_sync, 180)
+        self.rds.reboot_db_instance(DBInstanceIdentifier=available(self.rds, self.instance), ForceFailover=True)
+        self.wait_for_promotion()
+        available(self.rds, self.instance)
 
     def assert_copies_have(self, numbers):
         assert self.numbers() == set(numbers)
@@ -263,3 +278,111 @@ def test_replication_recovers_when_the_master_user_resets_the_binary_log(session
         pair.assert_copies_have([1, 2])
     finally:
         delete(rds, replica)
+
+
+def test_a_cancelled_commit_is_not_acknowledged_before_the_standby_has_it(pair, pool):
+    connection = pymysql.connect(**pair.direct)
+    with contextlib.ExitStack() as later:
+        with pair.unsupervised(pair.standby):
+            pair.standby.execute("STOP REPLICA IO_THREAD")
+            commit = pool.submit(connection.query, f"INSERT INTO {pair.table} VALUES (1, '')")
+            wait_for("the commit waits", lambda: pair.primary.execute(WAITING))
+            pair.primary.execute(f"KILL QUERY {connection.thread_id()}")
+            read = pool.submit(execute, pair.direct, f"SELECT n FROM {pair.table}")
+            wait([commit], timeout=2)
+            later.enter_context(killed(pair.zones[0]))
+        assert commit.exception()
+        assert read.exception() or not read.result()
+        pair.wait_for_promotion()
+    pair.assert_copies_have([])
+
+
+def test_a_cancelled_commit_completes_when_the_standby_has_it(pair, pool):
+    connection = pymysql.connect(**pair.direct)
+    with pair.unsupervised(), paused(pair.standby.pid()):
+        commit = pool.submit(connection.query, f"INSERT INTO {pair.table} VALUES (1, '')")
+        wait_for("the commit waits", lambda: pair.primary.execute(WAITING))
+        pair.primary.execute(f"KILL QUERY {connection.thread_id()}")
+    wait([commit])
+    pair.assert_copies_have([1])
+
+
+def acknowledge_as_replica(connection, log, offset, acknowledged):
+    """Follows the binary log as a user's own semi-synchronous replica does."""
+    def send(payload):
+        connection._write_bytes(struct.pack("<I", len(payload)) + payload)
+
+    connection.query("""SET @rpl_semi_sync_slave = 1, @rpl_semi_sync_replica = 1, @mariadb_slave_capability = 4,
+        @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32'""")
+    send(struct.pack("<BIHI", 0x12, offset, 0, 77) + log.encode())
+    with contextlib.suppress(pymysql.Error):
+        while True:
+            packet = connection._read_bytes(int.from_bytes(connection._read_bytes(4)[:3], "little"))
+            if packet[:3] == b"\x00\xef\x01":
+                send(b"\xef" + packet[16:20] + bytes(4) + log.encode())
+                acknowledged.set()
+
+
+def test_a_users_own_replica_acknowledges_no_commit(pair, pool):
+    is_8_4 = not pair.is_mariadb and not describe(pair.rds, pair.instance)["EngineVersion"].startswith("8.0")
+    [(log, offset, *_)] = pair.primary.execute("SHOW BINARY LOG STATUS" if is_8_4 else "SHOW MASTER STATUS")
+    replica, acknowledged = pymysql.connect(**pair.direct), threading.Event()
+    threading.Thread(target=acknowledge_as_replica, args=[replica, log, offset, acknowledged], daemon=True).start()
+    with pair.unsupervised(pair.standby):
+        pair.standby.execute("STOP REPLICA IO_THREAD")
+        commit = pool.submit(pair.insert, 1)
+        assert acknowledged.wait(60)
+        assert not wait([commit], timeout=2).done
+    commit.result()
+    pair.primary.execute(f"KILL {replica.thread_id()}")
+    pair.assert_copies_have([1])
+
+
+@pytest.mark.parametrize("column", [
+    "id INT AUTO_INCREMENT PRIMARY KEY", pytest.param("id CHAR(36) DEFAULT (uuid())", marks=pytest.mark.slow)])
+def test_a_new_column_has_the_same_values_after_a_failover(pair, column):
+    if "uuid" in column and not pair.is_mariadb:
+        pytest.skip("MySQL refuses this statement")
+    table = f"{pair.table}_keyless"
+    pair.query(f"CREATE TABLE {table} (text VARCHAR(20))")
+    with pymysql.connect(**pair.direct) as first:
+        first.query("BEGIN")
+        first.query(f"INSERT INTO {table} VALUES ('first')")
+        pair.query(f"INSERT INTO {table} VALUES ('second')")
+        first.commit()
+    pair.query(f"ALTER TABLE {table} ADD {column}")
+    rows = pair.query(f"UPDATE {table} SET text = 'changed' WHERE text = 'first'", f"SELECT * FROM {table} ORDER BY text")
+    pair.fail_over()
+    assert pair.query(f"SELECT * FROM {table} ORDER BY text") == rows
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit_before_failover", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_prepared_transactions_on_a_table_without_a_key_survive_a_failover(pair, commit_before_failover):
+    table = f"{pair.table}_keyless"
+    pair.query(f"CREATE TABLE {table} (n INT, text VARCHAR(20))", f"INSERT INTO {table} VALUES (1, ''), (2, '')")
+    for n in (1, 2):
+        execute(
+            pair.direct, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", f"XA START 'x{n}'",
+            f"UPDATE {table} SET text = 'changed' WHERE n = {n}", f"XA END 'x{n}'", f"XA PREPARE 'x{n}'")
+    if not commit_before_failover:
+        pair.fail_over()
+    pair.query("XA COMMIT 'x2'", "XA COMMIT 'x1'")
+    if commit_before_failover:
+        pair.fail_over()
+    assert pair.query(f"SELECT * FROM {table} ORDER BY n") == [(1, "changed"), (2, "changed")]
+
+
+def test_scheduled_events_keep_their_state_after_a_failover(pair):
+    events = "SELECT event_name, status, definer FROM information_schema.events ORDER BY 1"
+    for event, state in (("disabled", "ENABLE"), ("enabled", "DISABLE"), ("never", "DISABLE"), ("plain", "")):
+        pair.query(f"CREATE EVENT {event} ON SCHEDULE EVERY 1 DAY {state} DO SELECT 1")
+    try:
+        pair.query("ALTER EVENT enabled ENABLE", "ALTER EVENT disabled DISABLE")
+        with killed(pair.zones[0]):
+            pair.wait_for_promotion()
+            assert pair.query(events) == [
+                ("disabled", "DISABLED", "app@%"), ("enabled", "ENABLED", "app@%"), ("never", "DISABLED", "app@%"),
+                ("plain", "ENABLED", "app@%")]
+    finally:
+        pair.query(*(f"DROP EVENT {event}" for event in ("disabled", "enabled", "never", "plain")))
