@@ -1,14 +1,18 @@
 """Injects faults into a database, by seed. It must lose no acknowledged commit, and never have two writers."""
 
 import argparse
+import datetime
+import itertools
 import json
 import random
 import threading
 import time
+from collections.abc import Callable
 
-from engine import Engine, Fault
+from engine import Engine, Fault, Pair, require
 from mysql_engine import Mysql
 from postgres_engine import Postgres
+from power import power_loss, return_only_standby, without_syncs
 from region import (
     CONTROL,
     IS_ROOT,
@@ -19,6 +23,7 @@ from region import (
     TIMEOUT_S,
     address,
     chaos,
+    decided_pair,
     describe,
     dropped,
     during,
@@ -30,15 +35,17 @@ from region import (
     kill_file_systems,
     pair,
     rds,
+    server_folder,
     to_servers,
     wait_for,
 )
-from writers import writing
+from writers import Writers, writing
 
 ENGINES: dict[str, type[Engine]] = {"postgres": Postgres, "mariadb": Mysql, "mysql": Mysql}
 # The first instance of a version may have to download it.
 CREATION_TIMEOUT_S = 600
 INSTANCE = {"DBInstanceClass": "db.t3.micro", "AllocatedStorage": 20, "MasterUsername": "app", "MasterUserPassword": PASSWORD}
+CHANGE_NUMBERS = itertools.count()
 
 
 def fill(engine: Engine, host: str, takes_more: bool, seconds: float) -> None:
@@ -49,6 +56,17 @@ def fill(engine: Engine, host: str, takes_more: bool, seconds: float) -> None:
         growing.join(timeout=20)
     if growing.is_alive():
         raise SystemExit("a client hangs on a full disk")
+
+
+def kill_after_cut(primary: str, standby: str, seconds: float) -> None:
+    """The primary dies with commits that the standby lacks."""
+    # The cut outlasts the failover, because the kernel would deliver what the dead server had written to its connection.
+    with dropped(to_servers()):
+        time.sleep(seconds)
+        chaos("kill", primary)
+        wait_for("the standby is chosen or dropped", lambda: decided_pair() != (primary, standby))
+        time.sleep(2)
+    chaos("start", primary)
 
 
 def faults(engine: Engine, primary: str, standby: str, dice: random.Random, is_encrypted: bool) -> list[Fault]:
@@ -72,6 +90,7 @@ def faults(engine: Engine, primary: str, standby: str, dice: random.Random, is_e
         takes_more = dice.random() < 0.5
         all_faults += [
             (f"servers don't reach each other for {long:.1f} s", lambda: cut(to_servers())),
+            ("servers don't reach each other, and the primary is killed", lambda: kill_after_cut(primary, standby, 0.6)),
             (f"{one} is cut off for {long:.1f} s", lambda: cut(
                 f"ip daddr {isolated} ip saddr != {isolated}", f"ip saddr {isolated} ip daddr != {isolated}", to_servers())),
             (f"the disk of {one} is full for {long:.1f} s{', also when space is freed' if takes_more else ''}",
@@ -90,18 +109,51 @@ def inject(fault: Fault) -> None:
     fault[1]()
 
 
+def verify(engine: Engine, writers: Writers, checks: list[Callable[[], None]]) -> Pair:
+    """Waits for the recovery from a fault. Then the changes must be there, and all copies equal."""
+    hosts = writers.recovered_pair()
+    while checks:
+        checks.pop()()
+    with writers.paused():
+        engine.compare_copies(TIMEOUT_S)
+    return hosts
+
+
+def restore_to_a_time(engine: Engine, seed: int) -> None:
+    """The copy must have exactly the earlier commit, and respond as soon as it is available."""
+    name = f"restored-{seed}"
+    wait_for("a first backup", lambda: describe().get("LatestRestorableTime"))
+    engine.query(f"CREATE TABLE restored_{seed} AS SELECT 2 AS n")
+    time.sleep(1.1)
+    target = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
+    time.sleep(0.1)
+    engine.query(f"INSERT INTO restored_{seed} VALUES (3)")
+    rds.restore_db_instance_to_point_in_time(SourceDBInstanceIdentifier=NAME, TargetDBInstanceIdentifier=name, RestoreTime=target)
+    wait_for("the copy is available", lambda: is_available(name), CREATION_TIMEOUT_S)
+    require(engine.query(f"SELECT n FROM restored_{seed}", name), [(2,)])
+    rds.delete_db_instance(DBInstanceIdentifier=name, SkipFinalSnapshot=True)
+
+
 def run(engine: Engine, seed: int, is_encrypted: bool) -> None:
-    dice, hosts, started_at = random.Random(seed), None, time.monotonic()
+    dice, started_at = random.Random(seed), time.monotonic()
+    checks: list[Callable[[], None]] = []
+    changes = engine.changes()
     with writing(engine) as writers:
-        if fault := engine.first_fault(seed, writers.recovered_pair(), dice, writers.progress):
-            inject(fault)
-        for _ in range(engine.random_faults):
+        hosts = writers.recovered_pair()
+        if IS_ROOT:
+            inject(power_loss(seed, hosts, dice, writers.progress))
+        for step in range(engine.random_faults):
             time.sleep(dice.uniform(0.5, 2))
             # A fault may come during the recovery from the previous one.
-            hosts = hosts if hosts and dice.random() < 0.3 else wait_for("a standby", pair)
+            if step == 0 or dice.random() >= 0.3:
+                verify(engine, writers, checks)
+                change = changes[(seed + step) % len(changes)]
+                print(f"  {change.__name__.replace('_', ' ')}", flush=True)
+                checks.append(change(next(CHANGE_NUMBERS)))
+                hosts = wait_for("a standby", pair)
             inject(dice.choice(faults(engine, hosts[0], hosts[1], dice, is_encrypted)))
         engine.last_fault(seed, writers.recovered_pair)
-        writers.recovered_pair()
+        verify(engine, writers, checks)
     lost = writers.lost()
     print(
         f"{engine.name}, seed {seed}{', encrypted' if is_encrypted else ''}: {len(writers.commits)} commits acknowledged by "
@@ -110,28 +162,38 @@ def run(engine: Engine, seed: int, is_encrypted: bool) -> None:
         raise SystemExit(f"lost: {sorted(lost)}; missing on a later primary: {sorted(writers.invisible)}")
     if concurrent := writers.concurrent_servers():
         raise SystemExit(f"these servers were writers at the same time: {concurrent}")
-    engine.compare_copies(TIMEOUT_S)
+    if seed % 3 == 2:
+        restore_to_a_time(engine, seed)
 
 
 def detect_an_asynchronous_standby(engine: Engine) -> None:
     """The primary acknowledges commits by itself, and dies before the standby has them."""
-    primary, _ = wait_for("a standby", pair)
+    primary, standby = wait_for("a standby", pair)
     with writing(engine, engine.stop_waiting_for_standby(primary)) as writers:
         wait_for("writes", writers.progress())
         time.sleep(1)
-        before = describe()["AvailabilityZone"]
-        # The cut outlasts the failover, because the kernel would deliver what the dead server had written to its connection.
-        with dropped(to_servers()):
-            time.sleep(0.3)
-            chaos("kill", primary)
-            wait_for("the standby is promoted", lambda: describe()["AvailabilityZone"] != before)
-            time.sleep(2)
-        chaos("start", primary)
+        kill_after_cut(primary, standby, 0.3)
         wait_for("a standby", pair)
     lost = writers.lost()
     print(f"an asynchronous standby: {len(writers.commits)} commits acknowledged, {len(lost)} lost, as intended", flush=True)
     if not lost:
         raise SystemExit("the test doesn't detect an asynchronous standby")
+
+
+def detect_missing_syncs(engine: Engine) -> None:
+    """The standby acknowledges what it hasn't synced, and continues alone after a power loss."""
+    # It may be dropped before it returns.
+    for _ in range(3):
+        with writing(engine) as writers:
+            primary, standby = writers.recovered_pair()
+            with without_syncs(server_folder(standby, engine.folder)):
+                wait_for("writes", writers.progress())
+                return_only_standby(primary, standby, writers.progress)
+            writers.recovered_pair()
+        if lost := writers.lost():
+            print(f"a standby without syncs: {len(writers.commits)} commits acknowledged, {len(lost)} lost, as intended", flush=True)
+            return
+    raise SystemExit("the test doesn't detect a standby without syncs")
 
 
 def detect_two_writers(engine: Engine) -> None:
@@ -202,9 +264,22 @@ def finish_copies_after_full_disks(engine: Engine) -> None:
     print("copies finish after a full disk", flush=True)
 
 
+def create_parameter_group(engine: Engine) -> None:
+    version = rds.describe_db_engine_versions(**engine.parameters, DefaultOnly=True)["DBEngineVersions"][0]
+    rds.create_db_parameter_group(DBParameterGroupName=NAME, DBParameterGroupFamily=version["DBParameterGroupFamily"], Description=NAME)
+    parameters = [
+        {"ParameterName": name, "ParameterValue": value, "ApplyMethod": "pending-reboot"} for name, value in engine.settings.items()]
+    if parameters:
+        # The version may have to be downloaded first.
+        wait_for(
+            "the parameters", lambda: rds.modify_db_parameter_group(DBParameterGroupName=NAME, Parameters=parameters),
+            CREATION_TIMEOUT_S)
+
+
 def create(engine: Engine, is_encrypted: bool) -> None:
     rds.create_db_instance(
-        DBInstanceIdentifier=NAME, DBName="shop", MultiAZ=True, StorageEncrypted=is_encrypted, **INSTANCE, **engine.parameters)
+        DBInstanceIdentifier=NAME, DBName="shop", MultiAZ=True, StorageEncrypted=is_encrypted, DBParameterGroupName=NAME,
+        **INSTANCE, **engine.parameters)
     wait_for("the database", is_available, CREATION_TIMEOUT_S)
     engine.query("CREATE TABLE numbers (n bigint PRIMARY KEY)")
     engine.query(f"CREATE TABLE big (b {engine.blob_type})")
@@ -232,6 +307,7 @@ def main() -> None:
     engine = ENGINES[options.engine](options.engine, options.version)
     seeds = range(options.seeds[0], options.seeds[1] + 1)
     later = [seed for seed in seeds if options.encrypted == "even" and seed % 2 == 0]
+    create_parameter_group(engine)
     create(engine, options.encrypted == "all")
     for seed in seeds:
         if seed not in later:
@@ -241,6 +317,7 @@ def main() -> None:
         finish_copies_after_full_disks(engine)
     if IS_ROOT:
         detect_an_asynchronous_standby(engine)
+        detect_missing_syncs(engine)
     detect_two_writers(engine)
     if later:
         # The next database must get the same port.

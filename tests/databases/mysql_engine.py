@@ -1,16 +1,15 @@
-"""MariaDB and MySQL in the fault test. Each seed begins with a power loss, and ends with a comparison of checksums."""
+"""MariaDB and MySQL in the fault test."""
 
-import random
 import ssl
-import time
+from collections.abc import Callable
+from contextlib import closing, suppress
 from typing import Any
 
 import pymysql
-from engine import Address, Engine, Fault, Pair, Progress, execute
-from region import IS_ROOT, PASSWORD, REPLICA, chaos, cut_power, decided_pair, pair, server_folder, short_path, wait_for
+from engine import Address, Change, Engine, endpoint, execute
+from region import PASSWORD, REPLICA, server_folder, short_path
 
 READ_ONLY = 1290
-CHECKSUMS = "CHECKSUM TABLE shop.numbers, shop.big"
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 # Some writers connect to the hosts' own addresses.
 TLS.check_hostname = False
@@ -26,26 +25,6 @@ def administer(host: str, sql: str) -> list[Any]:
         return execute(connection, sql)
 
 
-def lose_power(hosts: list[str], seconds: float) -> None:
-    cut_power(hosts)
-    time.sleep(seconds)
-    for host in hosts:
-        chaos("start", host)
-
-
-def return_only_standby(primary: str, standby: str, progress: Progress) -> None:
-    """The standby's synced relay log is then the only copy of the last commits."""
-    cut_power([standby, primary])
-    chaos("start", standby)
-    # If its host was seen to fail first, the standby has been dropped, and must not be promoted.
-    wait_for("the standby is chosen or dropped", lambda: decided_pair() != (primary, standby))
-    if wait_for("the control nodes respond", decided_pair)[0] == standby:
-        wait_for("the standby acknowledges commits", progress())
-    else:
-        print("  the standby was dropped before it returned", flush=True)
-    chaos("start", primary)
-
-
 class Mysql(Engine):
     error = pymysql.Error
     blob_type = "LONGBLOB"
@@ -56,6 +35,13 @@ class Mysql(Engine):
     retry_delay_s = 0.1
     growth_mb = 10
     has_replica = True
+    folder = "mysql"
+
+    def __init__(self, name: str, version: str | None) -> None:
+        super().__init__(name, version)
+        self.settings = {}
+        # MySQL refuses such a default.
+        self.new_columns = "ADD id INT AUTO_INCREMENT PRIMARY KEY" + (", ADD token CHAR(36) DEFAULT (uuid())" * (name == "mariadb"))
 
     def connect(self, address: Address) -> Any:
         return pymysql.connect(
@@ -74,29 +60,43 @@ class Mysql(Engine):
         administer(standby, f"SET GLOBAL read_only = 0, GLOBAL {admission}")
         return True
 
-    def first_fault(self, seed: int, hosts: Pair, dice: random.Random, progress: Progress) -> Fault | None:
-        primary, standby = hosts
-        seconds = dice.uniform(0, 2)
-        faults: list[Fault] = [
-            (f"the standby on {standby} loses power", lambda: lose_power([standby], seconds)),
-            ("both lose power, and the standby returns first", lambda: return_only_standby(primary, standby, progress)),
-            (f"the primary on {primary} loses power", lambda: lose_power([primary], seconds)),
-            ("primary and standby lose power", lambda: lose_power([primary, standby], seconds)),
-        ]
-        # Odd and even seeds differ in their encryption, and both get all four.
-        return faults[(seed + (seed - 1) // 4) % len(faults)] if IS_ROOT else None
+    def cancel_inserts(self, connection: Any) -> None:
+        for (session,) in execute(connection, "SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT INTO numbers%'"):
+            with suppress(pymysql.OperationalError):
+                execute(connection, f"KILL QUERY {session}")
 
-    def checksums(self) -> dict[str, list[Any]]:
-        primary, standby = wait_for("a standby", pair)
-        return {
-            "primary": administer(primary, CHECKSUMS), "standby": administer(standby, CHECKSUMS),
-            "replica": self.query(CHECKSUMS, REPLICA)}
+    def changes(self) -> list[Change]:
+        return [self.add_columns, self.prepare_transactions, self.create_events]
 
-    def compare_copies(self, timeout_s: float) -> None:
-        def are_equal() -> bool:
-            checksums = self.checksums()
-            if not checksums["primary"] == checksums["standby"] == checksums["replica"]:
-                raise ValueError(checksums)
-            return all(checksum is not None for _, checksum in checksums["primary"])
+    def prepare_transactions(self, number: int) -> Callable[[], None]:
+        table = f"prepared_{number}"
+        self.query(f"CREATE TABLE {table} (n INT, word VARCHAR(20))")
+        self.query(f"INSERT INTO {table} VALUES (0, ''), (1, '')")
+        with closing(self.connect(endpoint())) as first, closing(self.connect(endpoint())) as second:
+            for n, connection in enumerate([first, second]):
+                execute(connection, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                execute(connection, f"XA START '{table}.{n}'")
+                execute(connection, f"UPDATE {table} SET word = 'changed' WHERE n = {n}")
+                execute(connection, f"XA END '{table}.{n}'")
+                execute(connection, f"XA PREPARE '{table}.{n}'")
+            for n, connection in enumerate([first, second]):
+                execute(connection, f"XA COMMIT '{table}.{n}'")
+        return self.expect_unchanged(f"SELECT * FROM {table} ORDER BY n", [], [(0, "changed"), (1, "changed")])
 
-        wait_for("the checksums are equal", are_equal, timeout_s)
+    def create_events(self, number: int) -> Callable[[], None]:
+        for name in ("enabled", "disabled"):
+            self.query(f"CREATE EVENT {name}_{number} ON SCHEDULE EVERY 1 DAY DO SELECT 1")
+        self.query(f"ALTER EVENT disabled_{number} DISABLE")
+        return self.expect_unchanged(
+            f"SELECT event_name, status FROM information_schema.events WHERE event_name RLIKE '_{number}$' ORDER BY 1", [])
+
+    def checksums(self, primary: str, standby: str) -> dict[str, Any]:
+        tables = [table for (table,) in administer(primary, "SHOW TABLES FROM shop")]
+
+        def checksum(names: list[str]) -> str:
+            return "CHECKSUM TABLE " + ", ".join(f"shop.{name}" for name in names)
+
+        checksums = {"primary": administer(primary, checksum(tables)), "standby": administer(standby, checksum(tables))}
+        # As at AWS, a read replica computes new columns itself.
+        logged = self.query(checksum([table for table in tables if not table.startswith("keyless")]), REPLICA)
+        return checksums | {"replica": [row for row in checksums["primary"] if row in logged or "keyless" in row[0]]}

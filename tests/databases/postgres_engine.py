@@ -4,11 +4,11 @@ import os
 import pathlib
 import signal
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import psycopg
-from engine import Address, Engine, Pair
+from engine import Address, Change, Engine, Pair, endpoint, execute
 from region import (
     PASSWORD,
     SERVER_PORT,
@@ -24,12 +24,15 @@ from region import (
 
 PAGE_BYTES = 8_192
 SEGMENT_BYTES = 16 << 20
+CHECKSUMS = """SELECT array_agg(tablename || query_to_xml(
+    format('SELECT count(*), sum(hashtext(t::text)) FROM public.%I AS t', tablename), false, true, '') ORDER BY tablename)
+    FROM pg_tables WHERE schemaname = 'public'"""
 
 
-def query_server(files: pathlib.Path, sql: str) -> tuple | None:
+def query_server(files: pathlib.Path, sql: str, database: str = "postgres") -> tuple | None:
     with (
         short_path(files / "pg_stat_tmp") as folder,
-        psycopg.connect(f"host={folder} port={SERVER_PORT} user=rdsadmin dbname=postgres") as server,
+        psycopg.connect(f"host={folder} port={SERVER_PORT} user=rdsadmin dbname={database}") as server,
     ):
         return server.execute(sql).fetchone()
 
@@ -44,6 +47,15 @@ class Postgres(Engine):
     retry_delay_s = 0.02
     growth_mb = 100
     has_replica = False
+    folder = "pg"
+    new_columns = "ADD id serial PRIMARY KEY, ADD token uuid DEFAULT gen_random_uuid()"
+
+    def __init__(self, name: str, version: str | None) -> None:
+        super().__init__(name, version)
+        self.settings = {"max_prepared_transactions": "10"}
+        self.has_slots = version is None or int(version.partition(".")[0]) >= 15
+        if self.has_slots:
+            self.settings["rds.logical_replication"] = "1"
 
     def connect(self, address: Address) -> Any:
         return psycopg.connect(
@@ -54,7 +66,38 @@ class Postgres(Engine):
         return isinstance(error, psycopg.errors.ReadOnlySqlTransaction)
 
     def stop_waiting_for_standby(self, primary: str) -> list[str]:
-        return ["SET synchronous_commit = local"]
+        return ["SET synchronous_commit = off"]
+
+    def cancel_inserts(self, connection: Any) -> None:
+        execute(connection, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query ^@ 'INSERT INTO numbers'")
+
+    def changes(self) -> list[Change]:
+        return [self.add_columns, self.prepare_transaction, *[self.create_slot] * self.has_slots]
+
+    def prepare_transaction(self, number: int) -> Callable[[], None]:
+        table = f"prepared_{number}"
+        self.query(f"CREATE TABLE {table} (n int)")
+        with closing(self.connect(endpoint())) as connection:
+            execute(connection, f"BEGIN; INSERT INTO {table} VALUES (1); PREPARE TRANSACTION '{table}'")
+        # A new slot would wait for a transaction that stays prepared.
+        self.query(f"COMMIT PREPARED '{table}'")
+        return self.expect_unchanged(f"SELECT * FROM {table}", [], [(1,)])
+
+    def create_slot(self, number: int) -> Callable[[], None]:
+        slot = f"slot_{number}"
+        self.query("GRANT rds_replication TO app")
+        self.query(f"SELECT pg_create_logical_replication_slot('{slot}', 'test_decoding')")
+        self.query(f"CREATE TABLE {slot} AS SELECT 1 AS n")
+        # Until then, it would be lost with the primary's host.
+        wait_for("the standby has the slot", lambda: (
+            server_folder(decided_pair()[1] or "", "pg").parent / "slots/pg_replslot" / slot / "state").exists())
+        return self.expect_unchanged(
+            f"SELECT data FROM pg_logical_slot_peek_changes('{slot}', NULL, NULL) WHERE data ^@ 'table public.{slot}:'",
+            [f"SELECT pg_drop_replication_slot('{slot}')"], [(f"table public.{slot}: INSERT: n[integer]:1",)])
+
+    def checksums(self, primary: str, standby: str) -> dict[str, Any]:
+        hosts = {"primary": primary, "standby": standby}
+        return {copy: query_server(server_folder(host, "pg"), CHECKSUMS, "shop") for copy, host in hosts.items()}
 
     def insist_on_writes(self, connection: Any) -> None:
         connection.execute("SET default_transaction_read_only = off")

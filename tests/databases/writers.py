@@ -4,7 +4,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import Any, NamedTuple
 
 from engine import Address, Engine, Pair, endpoint, execute
@@ -14,6 +14,7 @@ ENDPOINT_WRITERS = 3
 DIRECT_WRITERS = 2
 # How many of the latest commits a writer looks for on a new connection.
 RECENT_COMMITS = 50
+CANCEL_INTERVAL_S = 0.25
 NUMBERS = itertools.count()
 
 
@@ -34,6 +35,7 @@ class Writers:
         # Acknowledged commits that a server lacked when it acknowledged a later one.
         self.invisible: set[int] = set()
         self.stopping = threading.Event()
+        self.is_paused = False
 
     def write(self, addresses: list[Address]) -> None:
         for server in itertools.cycle(addresses):
@@ -51,6 +53,9 @@ class Writers:
         [(server,)] = execute(connection, self.engine.identity_query)
         earlier = {commit.number for commit in self.commits[-RECENT_COMMITS:]}
         while not self.stopping.wait(self.engine.commit_delay_s):
+            if self.is_paused:
+                time.sleep(0.05)
+                continue
             number, started_at = next(NUMBERS), time.monotonic()
             execute(connection, "INSERT INTO numbers VALUES (%s)", number)
             self.commits.append(Commit(number, server, started_at, time.monotonic()))
@@ -58,6 +63,20 @@ class Writers:
                 rows = execute(connection, f"SELECT n FROM numbers WHERE n IN ({', '.join(map(str, earlier))})")
                 self.invisible |= earlier - {n for (n,) in rows}
                 earlier = set()
+
+    def cancel(self, server: Address) -> None:
+        while not self.stopping.wait(CANCEL_INTERVAL_S):
+            with suppress(self.engine.error), closing(self.engine.connect(server)) as connection:
+                while not self.stopping.wait(CANCEL_INTERVAL_S):
+                    self.engine.cancel_inserts(connection)
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self.is_paused = True
+        try:
+            yield
+        finally:
+            self.is_paused = False
 
     def progress(self) -> Callable[[], bool]:
         """Returns a check for whether writes that start from now on are acknowledged."""
@@ -99,6 +118,7 @@ def writing(engine: Engine, settings: list[str] | None = None, hosts: list[str] 
     servers = [(address(host), SERVER_PORT) for host in hosts]
     routes = [[endpoint()]] * ENDPOINT_WRITERS + [servers[n:] + servers[:n] for n in range(DIRECT_WRITERS)]
     threads = [threading.Thread(target=writers.write, args=[route], daemon=True) for route in routes]
+    threads.append(threading.Thread(target=writers.cancel, args=[endpoint()], daemon=True))
     for thread in threads:
         thread.start()
     try:
