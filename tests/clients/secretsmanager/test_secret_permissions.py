@@ -1,7 +1,7 @@
 """Who may use secrets and parameters: tags, staging labels, keys, and which policies are public."""
 
 import pytest
-from calls import outcome
+from calls import outcome, until
 from identities import allow, name, policy
 from key_users import DENIED, LIVE, deny
 
@@ -83,3 +83,31 @@ def test_an_empty_key_id_selects_the_default_key(secrets, new_key, new_secret):
         assert "KmsKeyId" not in secrets.describe_secret(SecretId=secret)
         versions = secrets.list_secret_version_ids(SecretId=secret)["Versions"]
         assert [one["KmsKeyIds"] for one in versions if "AWSCURRENT" in one["VersionStages"]] == [["DefaultEncryptionKey"]]
+
+
+def test_a_new_key_encrypts_the_current_pending_and_previous_versions_again(secrets, kms, new_key, new_secret):
+    old, new = new_key(), new_key()
+    secret = new_secret(KmsKeyId=old)
+    for stage in "AWSCURRENT", "AWSPENDING", "custom":
+        secrets.put_secret_value(SecretId=secret, SecretString=stage, VersionStages=[stage])
+
+    def versions():
+        return secrets.list_secret_version_ids(SecretId=secret)["Versions"]
+
+    before = versions()
+    secrets.update_secret(SecretId=secret, KmsKeyId=new)
+    assert versions() == [one | {"KmsKeyIds": [old if one["VersionStages"] == ["custom"] else new]} for one in before]
+    kms.disable_key(KeyId=old)
+    until(lambda: outcome(secrets.get_secret_value, SecretId=secret, VersionStage="custom"), "DecryptionFailure".__eq__)
+    for stage, text in ("AWSPREVIOUS", "first"), ("AWSCURRENT", "AWSCURRENT"), ("AWSPENDING", "AWSPENDING"):
+        assert secrets.get_secret_value(SecretId=secret, VersionStage=stage)["SecretString"] == text
+
+
+@pytest.mark.parametrize("action", ["kms:Decrypt", "kms:Encrypt"])
+def test_a_version_keeps_its_key_if_the_caller_may_not_encrypt_it_again(secrets, new_key, new_secret, new_user, action):
+    old, new = new_key(), new_key()
+    secret = new_secret(KmsKeyId=old)
+    user = new_user(allow("*", "*"), {"Effect": "Deny", "Action": action, "Resource": "*"})
+    user.client("secretsmanager").update_secret(SecretId=secret, KmsKeyId=new)
+    assert secrets.describe_secret(SecretId=secret)["KmsKeyId"] == new
+    assert [one["KmsKeyIds"] for one in secrets.list_secret_version_ids(SecretId=secret)["Versions"]] == [[old]]

@@ -101,15 +101,16 @@ def test_values_under_a_customers_key_need_the_right_to_it(secrets, session, iam
 def test_an_older_version_needs_the_right_to_its_own_key(secrets, session, iam, person, secret):
     kms = session.client("kms", config=ONCE)
     key = kms.create_key()["KeyMetadata"]["Arn"]
-    secrets.update_secret(SecretId=secret["ARN"], KmsKeyId=key, SecretString="sealed")
+    secrets.update_secret(SecretId=secret["ARN"], KmsKeyId=key)
+    secrets.put_secret_value(SecretId=secret["ARN"], SecretString="sealed", VersionStages=["older"])
     # The secret has the service's key again, and this version still the customer's.
     secrets.update_secret(SecretId=secret["ARN"], KmsKeyId="alias/aws/secretsmanager")
     document = policy(allow("secretsmanager:*", secret["ARN"]))
     iam.put_user_policy(UserName=person.name, PolicyName="own", PolicyDocument=document)
     hers = person.client("secretsmanager")
     until(lambda: outcome(hers.describe_secret, SecretId=secret["ARN"]), lambda code: code == "OK", EVERYWHERE)
-    assert outcome(hers.get_secret_value, SecretId=secret["ARN"]) == "AccessDeniedException"
-    assert outcome(hers.get_secret_value, SecretId=secret["ARN"], VersionStage="AWSPREVIOUS") == "OK"
+    assert outcome(hers.get_secret_value, SecretId=secret["ARN"], VersionStage="older") == "AccessDeniedException"
+    assert outcome(hers.get_secret_value, SecretId=secret["ARN"]) == "OK"
     kms.schedule_key_deletion(KeyId=key, PendingWindowInDays=7)
 
 

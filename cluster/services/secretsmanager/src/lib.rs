@@ -16,6 +16,7 @@ mod policies;
 mod prelude;
 mod proposals;
 mod record;
+mod reencryption;
 mod resource_types;
 mod rotation;
 mod rotation_pause;

@@ -4,8 +4,9 @@
 use crate::context::Context;
 use crate::errors::not_found;
 use crate::record::{SecretRecord, VersionRecord};
+use crate::reencryption::Reencryption;
 use crate::secret::{Secret, condition_keys, key_permission, placeholder_arn};
-use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
+use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Decisions, Operation, Part, Plane};
 use breakwater_kms_contract::Key;
 use breakwater_resources::Names;
 use serde::Deserialize;
@@ -20,6 +21,8 @@ use std::sync::Arc;
 pub enum KeyUse {
     None,
     Encrypts,
+    /// It also encrypts existing versions again, if the request names a key.
+    Reencrypts,
     Decrypts,
 }
 
@@ -38,6 +41,9 @@ pub trait OnSecret: 'static {
     fn kms_key(_request: &Self::Request) -> Option<&str> {
         None
     }
+
+    /// Receives the versions that the caller may encrypt again with that key.
+    fn set_reencrypted(_request: &mut Self::Request, _versions: Vec<String>) {}
 
     /// The version whose value is decrypted. Its key may differ from the secret's current one.
     fn version<'s>(_request: &Self::Request, secret: &'s SecretRecord) -> Option<&'s VersionRecord> {
@@ -82,12 +88,18 @@ pub(crate) use secret_operation;
 pub struct Prepared<R> {
     secret: Option<Secret>,
     key: Option<Arc<Key>>,
+    reencryption: Reencryption,
     request: R,
 }
 
 impl<'de, R: Deserialize<'de>> Deserialize<'de> for Prepared<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        R::deserialize(deserializer).map(|request| Prepared { secret: None, key: None, request })
+        R::deserialize(deserializer).map(|request| Prepared {
+            secret: None,
+            key: None,
+            reencryption: Reencryption::default(),
+            request,
+        })
     }
 }
 
@@ -110,6 +122,7 @@ impl<T: OnSecret> Operation for On<T> {
     const FURTHER_ACTIONS: &'static [&'static str] = match T::KEY_USE {
         KeyUse::None => &[],
         KeyUse::Encrypts => &["kms:GenerateDataKey"],
+        KeyUse::Reencrypts => &["kms:GenerateDataKey", "kms:Decrypt", "kms:Encrypt"],
         KeyUse::Decrypts => &["kms:Decrypt"],
     };
 
@@ -120,12 +133,18 @@ impl<T: OnSecret> Operation for On<T> {
         };
         prepared.key = match T::KEY_USE {
             KeyUse::None => None,
-            KeyUse::Encrypts => {
+            KeyUse::Encrypts | KeyUse::Reencrypts => {
                 let key_id = T::kms_key(request).or(secret.record.kms_key.as_deref());
                 ctx.customer_key(call, &secret.scope.account, key_id).await?
             }
             KeyUse::Decrypts => ctx.key_of_version(call, &secret, T::version(request, &secret.record)).await?,
         };
+        if let Some(key) = &prepared.key
+            && T::KEY_USE == KeyUse::Reencrypts
+            && T::kms_key(request).is_some()
+        {
+            prepared.reencryption = ctx.plan_reencryption(call, &secret, key).await?;
+        }
         prepared.secret = Some(secret);
         Ok(())
     }
@@ -139,15 +158,23 @@ impl<T: OnSecret> Operation for On<T> {
         prepared.secret.is_none().then(|| placeholder_arn(call, T::id(&prepared.request))).into_iter().collect()
     }
 
-    fn parts<'r>(_ctx: &Context, call: &Call, Prepared { secret, key, request }: &'r Self::Request) -> Vec<Part<'r>> {
+    fn parts<'r>(_ctx: &Context, call: &Call, prepared: &'r Self::Request) -> Vec<Part<'r>> {
+        let Prepared { secret, key, reencryption, request } = prepared;
         let Some(secret) = secret else { return Vec::new() };
         let on_secret = secret.permission(T::ACTION, |keys| {
             T::conditions(request, key.as_deref(), keys);
             T::stored_conditions(request, &secret.record, keys);
         });
+        // Only the first action is required.
         let key_actions = key.iter().zip(Self::FURTHER_ACTIONS);
         let on_key = key_actions.filter_map(|(key, action)| key_permission(call, action, key, Some(&secret.arn)));
-        [on_secret].into_iter().chain(on_key).collect()
+        [on_secret].into_iter().chain(on_key).chain(reencryption.parts(call, secret)).collect()
+    }
+
+    fn decided(prepared: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
+        let versions = std::mem::take(&mut prepared.reencryption).decided(&mut decisions);
+        T::set_reencrypted(&mut prepared.request, versions);
+        decisions.into_iter().collect()
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, prepared: Self::Request) -> Result<Value, AwsError> {

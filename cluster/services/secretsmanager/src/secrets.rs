@@ -240,18 +240,25 @@ pub struct UpdateRequest {
     secret_binary: Option<Blob>,
     secret_string: Option<String>,
     r#type: Option<String>,
+    /// The versions to encrypt again with `kms_key_id`.
+    #[serde(skip)]
+    reencrypted: Vec<String>,
 }
 
 pub struct UpdateSecret;
 
 impl OnSecret for UpdateSecret {
     secret_operation!(UpdateSecret, UpdateRequest, Access::Write);
-    const KEY_USE: KeyUse = KeyUse::Encrypts;
+    const KEY_USE: KeyUse = KeyUse::Reencrypts;
     const CONDITION_KEYS: &'static [&'static str] =
         &["secretsmanager:Description", "secretsmanager:KmsKeyArn", "secretsmanager:KmsKeyId", "secretsmanager:Type"];
 
     fn kms_key(request: &UpdateRequest) -> Option<&str> {
         request.kms_key_id.as_deref()
+    }
+
+    fn set_reencrypted(request: &mut UpdateRequest, versions: Vec<String>) {
+        request.reencrypted = versions;
     }
 
     fn conditions(request: &UpdateRequest, key: Option<&Key>, keys: &mut ConditionKeys) {
@@ -278,8 +285,14 @@ impl OnSecret for UpdateSecret {
                 sealed = Some(ctx.seal(call, of, key, version, plaintext).await?);
             }
         }
+        let reencrypted = ctx.reencrypt(call, &secret, &request.reencrypted, key).await?;
         let (now, kind) = (ctx.clock.unix_ms(), storable_type(ctx, request.r#type));
         ctx.change(call, &secret, |record| {
+            if request.kms_key_id.is_some() {
+                record.must_have_versions_of(&secret.record)?;
+            } else if sealed.is_some() {
+                record.must_have_key_of(&secret.record)?;
+            }
             if let Some(description) = &request.description {
                 record.description = Some(description.clone());
             }
@@ -288,10 +301,11 @@ impl OnSecret for UpdateSecret {
             }
             record.kind = kind.clone().or(record.kind.take());
             record.changed_unix_ms = now;
-            let ops = match &sealed {
+            let mut ops = match &sealed {
                 Some(sealed) => record.add(&secret.scope, sealed, &[crate::versions::CURRENT.to_owned()])?,
                 None => vec![],
             };
+            ops.extend(reencrypted.iter().filter_map(|sealed| record.replace_value(sealed)));
             Ok((response.clone(), ops))
         })
         .await

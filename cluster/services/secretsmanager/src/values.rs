@@ -127,6 +127,7 @@ impl OnSecret for PutSecretValue {
         let sealed = ctx.seal(call, of, secret.record.kms_key.as_deref(), version.clone(), &plaintext).await?;
         let now = ctx.clock.unix_ms();
         ctx.change(call, &secret, |record| {
+            record.must_have_key_of(&secret.record)?;
             record.changed_unix_ms = now;
             let ops = record.add(&secret.scope, &sealed, &stages)?;
             let mut response = response.clone();

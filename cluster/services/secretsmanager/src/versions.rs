@@ -110,6 +110,24 @@ impl Context {
     }
 
     pub async fn open(&self, call: &Call, secret: &Secret, version: &VersionRecord) -> Result<Plaintext, AwsError> {
+        let error = match self.decrypt_version(call, secret, version).await {
+            Ok(plaintext) => return Ok(plaintext),
+            Err(error) => error,
+        };
+        // UpdateSecret may have encrypted the value with another key since the secret was read.
+        let current = self.reread(call, secret).await?.record;
+        let Some(changed) = current.version(&version.id).filter(|other| other.key != version.key) else {
+            return Err(error);
+        };
+        self.decrypt_version(call, secret, changed).await
+    }
+
+    async fn decrypt_version(
+        &self,
+        call: &Call,
+        secret: &Secret,
+        version: &VersionRecord,
+    ) -> Result<Plaintext, AwsError> {
         let store_key = value_key(&secret.scope, &secret.record.id, &version.id);
         let stored = self.store().find::<ValueRecord>(call, store_key).await?.ok_or_else(not_found)?;
         let key =

@@ -88,7 +88,10 @@ impl<'r> Rotation<'r> {
         let (of, key) = ((scope, &record.id, self.secret.arn.as_str()), record.kms_key.as_deref());
         let sealed = self.ctx.seal(&self.call, of, key, self.version.to_owned(), &plaintext).await;
         let sealed = sealed.map_err(|e| e.to_string())?;
-        let add = |record: &mut SecretRecord| Ok((json!({}), record.add(scope, &sealed, &[])?));
+        let add = |record: &mut SecretRecord| {
+            record.must_have_key_of(&self.secret.record)?;
+            Ok((json!({}), record.add(scope, &sealed, &[])?))
+        };
         self.ctx.change(&self.call, &self.secret, add).await.map(|_| ()).map_err(|e| e.to_string())
     }
 
