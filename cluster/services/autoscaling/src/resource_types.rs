@@ -1,7 +1,8 @@
 //! Scalable targets and their policies.
 
 use breakwater_descriptions::stack::{
-    Calls, Drift, Id, Observed, Properties, Rules, StackType, Step, Update, list, modify, only, renamed, with_times,
+    Calls, Drift, Existing, Id, Observed, Properties, Rules, StackType, Step, Update, list, modify, only, renamed,
+    with_times,
 };
 use breakwater_descriptions::tags::tags_of;
 use breakwater_descriptions::{ArnForm, Find, Form, Listing, Query, ResourceType, ServiceDescription, Tagging, query};
@@ -130,12 +131,18 @@ fn put(properties: &Properties) -> Step {
     ("PutScalingPolicy", request.into())
 }
 
+fn describe_policy(properties: &Properties) -> Vec<Step> {
+    let names = json!({"PolicyNames": [properties.get("PolicyName")]});
+    vec![("DescribeScalingPolicies", renamed(&target(properties), &[], names))]
+}
+
 const POLICY: ResourceType =
     ResourceType { name: "AWS::ApplicationAutoScaling::ScalingPolicy", stack: Some(&POLICY_STACK), ..BASE };
 
 const POLICY_STACK: StackType = StackType {
     id: Id::Created("/PolicyARN"),
     calls: Calls {
+        existing: Some(Existing::new(describe_policy, |_, response| response["ScalingPolicies"][0].is_object())),
         create: |properties| Some(put(properties)),
         update: |update| vec![put(&update.new.effective)],
         delete: |_, properties, _| {

@@ -21,6 +21,7 @@ mod environment;
 mod evaluation;
 mod events;
 mod execution;
+mod existing;
 mod exports;
 mod forecast;
 mod gateway_dependencies;

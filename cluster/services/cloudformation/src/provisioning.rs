@@ -66,8 +66,9 @@ impl Worker {
     ) -> Result<Value, Stop> {
         let failed = |e: AwsError| kind.failure(&e);
         let name = &self.resolve_plain(self.name(kind, &properties)).await.map_err(failed)?;
+        let mut has_generated_name = false;
         if let Some(naming) = &kind.stack_type().naming {
-            properties.insert(naming.property.to_owned(), name.clone().into());
+            has_generated_name = properties.insert(naming.property.to_owned(), name.clone().into()).is_none();
         }
         self.is_resumed = self.resource.may_exist;
         if !self.is_resumed {
@@ -78,6 +79,9 @@ impl Worker {
                 let name = if kind.stack_type().naming.is_some() { name } else { &id };
                 return Err(Stop::Failed(format!("{name} already exists in this account.")));
             }
+            if !has_generated_name {
+                self.check_absent(kind, &properties).await?;
+            }
             self.resource.may_exist = true;
             self.set_status("CREATE_IN_PROGRESS", "").await?;
         }
@@ -85,7 +89,11 @@ impl Worker {
     }
 
     /// Makes the type's calls for a creation, and returns the attributes.
-    pub async fn create_with_calls(&mut self, kind: &ResourceType, properties: Properties) -> Result<Value, Stop> {
+    pub async fn create_with_calls(
+        &mut self,
+        kind: &'static ResourceType,
+        properties: Properties,
+    ) -> Result<Value, Stop> {
         if self.resource.physical.is_empty() {
             let name = &self.name(kind, &properties);
             let id = self.call_create(kind, name, &properties).await.map_err(|e| kind.failure(&e))?;
@@ -105,7 +113,7 @@ impl Worker {
     /// Returns the physical id.
     async fn call_create(
         &mut self,
-        kind: &ResourceType,
+        kind: &'static ResourceType,
         name: &str,
         properties: &Properties,
     ) -> Result<String, AwsError> {
@@ -120,7 +128,9 @@ impl Worker {
         };
         let response = match (result, planned.as_ref().filter(|_| self.is_resumed || was_retried)) {
             (Ok(response), _) => response,
-            (Err(e), Some(id)) if self.describe(kind, id).await?.is_some() => {
+            (Err(e), Some(id))
+                if self.describe(kind, id).await?.is_some() || self.find_existing(kind, properties).await? =>
+            {
                 tracing::info!(resource = self.resource.logical, code = %e.code, "an earlier attempt created the resource");
                 Value::Null
             }

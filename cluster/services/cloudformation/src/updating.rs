@@ -103,6 +103,9 @@ impl Worker {
                 return Err(Stop::Retry);
             }
         }
+        if !is_partial && !self.stack.is_rollback() {
+            self.check_additions_absent(comparison).await?;
+        }
         let mut update = Update {
             id,
             scope: &self.stack.scope,

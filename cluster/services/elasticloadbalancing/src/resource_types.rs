@@ -11,8 +11,8 @@ use attributes::{OF_BALANCER, OF_GROUP, OF_LISTENER, group_of, read_attributes};
 use breakwater_aws::AwsError;
 use breakwater_descriptions::json::{items, keep_if, pluck};
 use breakwater_descriptions::stack::{
-    Calls, Drift, Id, Naming, Observed, Properties, Reaction, Read, Rules, StackType, Step, Update, effect_of_groups,
-    list, modify, only, renamed, without_empty,
+    Calls, Drift, Existing, Id, Naming, Observed, Properties, Reaction, Read, Rules, StackType, Step, Update,
+    effect_of_groups, list, modify, only, renamed, text, without_empty,
 };
 use breakwater_descriptions::{ArnForm, Find, Listing, NameInArn, ResourceType, ServiceDescription, Tagging, query};
 use serde_json::{Value, json};
@@ -283,6 +283,12 @@ const LISTENER_STACK: StackType = StackType {
     id: Id::Created("/Listeners/0/ListenerArn"),
     identifiers: &["ListenerArn"],
     calls: Calls {
+        existing: Some(Existing::new(
+            |listener| vec![("DescribeListeners", json!({BALANCER_ARN: listener.get(BALANCER_ARN)}))],
+            |listener, response| {
+                items(&response["Listeners"]).any(|other| text(&other["Port"]) == text(&listener["Port"]))
+            },
+        )),
         create: |properties| Some(("CreateListener", without_empty(properties).into())),
         complete: |id, properties| OF_LISTENER.at_creation(id, properties),
         update: update_listener,

@@ -4,7 +4,8 @@ use breakwater_aws::audit::NameInArn;
 use breakwater_descriptions::config::ConfigType;
 use breakwater_descriptions::json::{camel_case, items, pascal_case, pick};
 use breakwater_descriptions::stack::{
-    Calls, Drift, Id, Naming, Observed, Properties, Rules, StackType, Step, Update, full_definition, has, list, string,
+    Calls, Drift, Existing, Id, Naming, Observed, Properties, Rules, StackType, Step, Update, full_definition, has,
+    list, string,
 };
 use breakwater_descriptions::tags::{Form, read_tags, tags_of};
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, ServiceDescription, Tagging, query};
@@ -22,6 +23,16 @@ const BASE: ResourceType = ResourceType::of_service("logs", "logs");
 /// The element of a list that has this name. Lists are read by a prefix, so they may have others.
 fn named(list: &Value, member: &str, name: &str) -> Option<Value> {
     items(list).find(|element| element[member] == name).cloned()
+}
+
+/// Whether a list has an element with the name that a property has.
+fn has_named(list: &Value, member: &str, name: &Value) -> bool {
+    items(list).any(|element| element[member] == *name)
+}
+
+/// Lists the parts of a group whose names begin with that in `property`. One with exactly that name is the first.
+fn list_by_prefix(operation: &'static str, member: &str, property: &str, properties: &Properties) -> Vec<Step> {
+    vec![(operation, json!({"logGroupName": properties.get("LogGroupName"), member: properties.get(property)}))]
 }
 
 const GROUP: ResourceType = ResourceType {
@@ -131,12 +142,15 @@ const STREAM: ResourceType = ResourceType { name: "AWS::Logs::LogStream", stack:
 const STREAM_STACK: StackType = StackType {
     naming: Some(Naming { property: "LogStreamName", chars_max: 512, is_lowercase: false }),
     calls: Calls {
+        // A stream isn't in the control store, so its creation leaves no receipt. This also finds an earlier attempt's.
+        existing: Some(Existing::new(
+            |stream| list_by_prefix("DescribeLogStreams", "logStreamNamePrefix", "LogStreamName", stream),
+            |stream, response| has_named(&response["logStreams"], "logStreamName", &stream["LogStreamName"]),
+        )),
         create: |properties| Some(("CreateLogStream", camel_case(properties.clone().into()))),
         delete: |name, properties, _| {
             vec![("DeleteLogStream", json!({"logGroupName": properties.get("LogGroupName"), "logStreamName": name}))]
         },
-        // A stream isn't in the control store, so its creation leaves no receipt.
-        on_error: |_, error| breakwater_descriptions::stack::ignore_if(error.code == "ResourceAlreadyExistsException"),
         ..Calls::NONE
     },
     ..StackType::DEFAULT
@@ -166,6 +180,10 @@ const FILTER: ResourceType = ResourceType { name: "AWS::Logs::MetricFilter", sta
 const FILTER_STACK: StackType = StackType {
     naming: Some(Naming { property: "FilterName", chars_max: 512, is_lowercase: false }),
     calls: Calls {
+        existing: Some(Existing::new(
+            |filter| list_by_prefix("DescribeMetricFilters", "filterNamePrefix", "FilterName", filter),
+            |filter, response| has_named(&response["metricFilters"], "filterName", &filter["FilterName"]),
+        )),
         create: |properties| Some(put_filter(properties)),
         update: |update| vec![put_filter(&full_definition(update, "FilterName"))],
         delete: |name, properties, _| {
@@ -197,6 +215,10 @@ const SUBSCRIPTION: ResourceType =
 
 const SUBSCRIPTION_STACK: StackType = StackType {
     calls: Calls {
+        existing: Some(Existing::new(
+            |filter| list_by_prefix("DescribeSubscriptionFilters", "filterNamePrefix", "FilterName", filter),
+            |filter, response| has_named(&response["subscriptionFilters"], "filterName", &filter["FilterName"]),
+        )),
         create: |properties| Some(put_subscription(properties)),
         update: |update| vec![put_subscription(&full_definition(update, "FilterName"))],
         delete: |name, properties, _| {
@@ -232,6 +254,10 @@ const POLICY: ResourceType = ResourceType { name: "AWS::Logs::ResourcePolicy", s
 const POLICY_STACK: StackType = StackType {
     id: Id::Given(|properties| string(properties, "PolicyName").to_owned()),
     calls: Calls {
+        existing: Some(Existing::new(
+            |_| vec![("DescribeResourcePolicies", json!({}))],
+            |policy, response| has_named(&response["resourcePolicies"], "policyName", &policy["PolicyName"]),
+        )),
         create: |properties| Some(put_policy(properties)),
         update: |update| vec![put_policy(&update.new.effective)],
         delete: |name, _, _| vec![("DeleteResourcePolicy", json!({"policyName": name}))],

@@ -3,10 +3,12 @@
 use crate::record::Topic;
 use breakwater_aws::Proposed;
 use breakwater_descriptions::config::ConfigType;
+use breakwater_descriptions::json::{items, parsed};
 use breakwater_descriptions::proposal;
 use breakwater_descriptions::stack::text;
 use breakwater_descriptions::stack::{
-    Calls, Deletion, Drift, Id, Naming, Properties, Rules, StackType, Step, Update, exclude, ignore_if, list, only,
+    Calls, Deletion, Drift, Existing, Id, Naming, Properties, Rules, StackType, Step, Update, exclude, ignore_if, list,
+    only,
 };
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, ServiceDescription, Tagging, query};
 use breakwater_types::Scope;
@@ -184,10 +186,28 @@ const TOPIC_ITEM: ConfigType = ConfigType {
 const SUBSCRIPTION: ResourceType =
     ResourceType { name: "AWS::SNS::Subscription", stack: Some(&SUBSCRIPTION_STACK), ..BASE };
 
+/// A subscription that was never confirmed doesn't count: it can't be deleted, and a deleted stack leaves it behind.
+fn has_subscription(subscription: &Value, response: &Value) -> bool {
+    items(&response["Subscriptions"]).any(|other| {
+        let is_confirmed = other["SubscriptionArn"].as_str().is_some_and(|arn| arn.starts_with("arn:"));
+        is_confirmed && ["Protocol", "Endpoint"].into_iter().all(|member| other[member] == subscription[member])
+    })
+}
+
+fn exclude_same_subscription(properties: &mut Properties, other: &Properties) {
+    if ["TopicArn", "Protocol", "Endpoint"].into_iter().all(|name| properties.get(name) == other.get(name)) {
+        properties.remove("Endpoint");
+    }
+}
+
 const SUBSCRIPTION_STACK: StackType = StackType {
     id: Id::Created("/SubscriptionArn"),
     identifiers: &["Arn"],
     calls: Calls {
+        existing: Some(Existing::new(
+            |subscription| vec![("ListSubscriptionsByTopic", json!({"TopicArn": subscription.get("TopicArn")}))],
+            has_subscription,
+        )),
         create: |properties| {
             let mut request = only(properties, &["TopicArn", "Protocol", "Endpoint"]);
             request.insert("Attributes".to_owned(), only(properties, &SUBSCRIPTION_ATTRIBUTES).into());
@@ -196,12 +216,17 @@ const SUBSCRIPTION_STACK: StackType = StackType {
         },
         update: update_subscription,
         delete: |id, _, _| vec![("Unsubscribe", json!({"SubscriptionArn": id}))],
-        // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such a
-        // subscription can't be deleted. As in AWS, it only leaves the stack.
-        on_error: |operation, e| ignore_if(operation == "Unsubscribe" && e.code == "InvalidParameter"),
+        on_error: |operation, e| match operation {
+            // At AWS, a stack needs only the permission to subscribe.
+            "ListSubscriptionsByTopic" => ignore_if(e.status == 403),
+            // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such a
+            // subscription can't be deleted. As in AWS, it only leaves the stack.
+            _ => ignore_if(operation == "Unsubscribe" && e.code == "InvalidParameter"),
+        },
         ..Calls::NONE
     },
     derived_attributes: |id, _| json!({"Arn": id}),
+    deletion: Deletion { exclude_shared: exclude_same_subscription, ..Deletion::DEFAULT },
     rules: Rules {
         defaults: |_| json!({"FilterPolicyScope": "MessageAttributes", "RawMessageDelivery": false}),
         ignored: &["Region", "ReplayPolicy"],
@@ -251,9 +276,19 @@ const POLICY_STACK: StackType = StackType {
 const INLINE_POLICY: ResourceType =
     ResourceType { name: "AWS::SNS::TopicInlinePolicy", stack: Some(&INLINE_POLICY_STACK), ..BASE };
 
+/// Whether the response of GetTopicAttributes has another policy than the default one.
+fn has_own_policy(response: &Value) -> bool {
+    let policy = parsed(&response["Attributes"]["Policy"]);
+    items(&policy["Statement"]).map(|statement| statement["Sid"].as_str()).ne([Some("__default_statement_ID")])
+}
+
 const INLINE_POLICY_STACK: StackType = StackType {
     id: Id::Given(|properties| properties.get("TopicArn").and_then(Value::as_str).unwrap_or_default().to_owned()),
     calls: Calls {
+        existing: Some(Existing::new(
+            |policy| vec![("GetTopicAttributes", json!({"TopicArn": policy.get("TopicArn")}))],
+            |_, response| has_own_policy(response),
+        )),
         create: |properties| Some(set_policy(properties.get("TopicArn"), properties.get("PolicyDocument"))),
         update: |update| vec![set_policy(Some(&update.id.into()), update.new.value("PolicyDocument"))],
         delete: |id, _, _| vec![set_policy(Some(&id.into()), None)],

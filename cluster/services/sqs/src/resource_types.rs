@@ -4,7 +4,8 @@ use crate::record::is_fifo;
 use breakwater_descriptions::config::ConfigType;
 use breakwater_descriptions::json::timestamp;
 use breakwater_descriptions::stack::{
-    Calls, Deletion, Drift, Id, Naming, Properties, Rules, StackType, Step, Update, exclude, list, only, string,
+    Calls, Deletion, Drift, Existing, Id, Naming, Properties, Rules, StackType, Step, Update, exclude, list, only,
+    string,
 };
 use breakwater_descriptions::tags::{Form, tags_of};
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, ServiceDescription, Tagging, query};
@@ -101,6 +102,10 @@ const QUEUE_STACK: StackType = StackType {
     id: Id::Created("/QueueUrl"),
     identifiers: &["QueueUrl"],
     calls: Calls {
+        existing: Some(Existing::new(
+            |queue| vec![("GetQueueUrl", json!({"QueueName": queue.get("QueueName")}))],
+            |_, response| response["QueueUrl"].is_string(),
+        )),
         create: |properties| {
             let name = string(properties, "QueueName");
             let attributes = for_queue(name, only(properties, &ATTRIBUTES));
@@ -182,6 +187,12 @@ const INLINE_POLICY: ResourceType =
 const INLINE_POLICY_STACK: StackType = StackType {
     id: Id::Given(|properties| string(properties, "Queue").to_owned()),
     calls: Calls {
+        existing: Some(Existing::new(
+            |policy| {
+                vec![("GetQueueAttributes", json!({"QueueUrl": policy.get("Queue"), "AttributeNames": ["Policy"]}))]
+            },
+            |_, response| response["Attributes"]["Policy"].is_string(),
+        )),
         create: |properties| Some(set_policy(&string(properties, "Queue").into(), properties.get("PolicyDocument"))),
         update: |update| vec![set_policy(&update.id.into(), update.new.value("PolicyDocument"))],
         delete: |url, _, _| vec![set_policy(&url.into(), None)],

@@ -58,6 +58,8 @@ pub struct StackType {
 /// each has a receipt, or is followed by a search for its result.
 #[derive(Clone, Copy)]
 pub struct Calls {
+    /// Finds a resource that the creation would return or overwrite, if `find` can't look it up by its planned id.
+    pub existing: Option<Existing>,
     /// The property `Tags` has all tags, as a list of `Key` and `Value`.
     pub create: fn(&Properties) -> Option<Step>,
     /// Sets what `create` doesn't take, once the resource is ready.
@@ -72,6 +74,22 @@ pub struct Calls {
     pub delete_described: Option<fn(&Value) -> Vec<Step>>,
     /// The first argument is the operation.
     pub on_error: fn(&str, &AwsError) -> Reaction,
+}
+
+/// A search for the resource that a template describes. A stack must not adopt one, because it would later delete it.
+#[derive(Clone, Copy)]
+pub struct Existing {
+    pub requests: fn(&Properties) -> Vec<Step>,
+    /// Whether a response has the resource. The first argument is the properties, with dynamic references resolved.
+    pub matches: fn(&Value, &Value) -> bool,
+    /// Whether an update in place can name other resources. [`Deletion::exclude_shared`] removes the previous ones.
+    pub is_checked_on_update: bool,
+}
+
+impl Existing {
+    pub const fn new(requests: fn(&Properties) -> Vec<Step>, matches: fn(&Value, &Value) -> bool) -> Existing {
+        Existing { requests, matches, is_checked_on_update: false }
+    }
 }
 
 /// What holds for a type's properties beyond AWS's schema. Paths are written `Property/Member`.
@@ -117,7 +135,8 @@ pub struct Deletion {
     pub is_before_replacement: bool,
     /// Whether it is deleted before resources that were created later.
     pub is_first: bool,
-    /// Removes from a deleted resource's properties what another resource of the stack still uses.
+    /// Removes from a resource's properties what another resource of the stack uses too. That is neither deleted with
+    /// this one, nor in the way of its creation.
     pub exclude_shared: fn(&mut Properties, &Properties),
 }
 
@@ -186,6 +205,7 @@ impl StackType {
 
 impl Calls {
     pub const NONE: Calls = Calls {
+        existing: None,
         create: |_| None,
         complete: |_, _| Vec::new(),
         lookup: |_| None,

@@ -59,6 +59,25 @@ const IN_LIFECYCLE: &[(&str, &str)] = &[
     ("AWS::SecretsManager::Secret", "GenerateSecretString"),
 ];
 
+/// Types whose creation never returns or overwrites a resource: the service assigns a new id, or refuses a duplicate.
+const ALWAYS_NEW: &str = "
+    CDK::Metadata CertificateManager::Certificate CloudFormation::CustomResource CloudFormation::Stack
+    CloudFormation::WaitCondition CloudFormation::WaitConditionHandle EC2::DHCPOptions EC2::EIP
+    EC2::EgressOnlyInternetGateway EC2::FlowLog EC2::Instance EC2::InternetGateway EC2::LaunchTemplate EC2::NatGateway
+    EC2::NetworkAcl EC2::NetworkInterface EC2::PrefixList EC2::RouteTable EC2::SecurityGroup EC2::SecurityGroupIngress
+    EC2::Subnet EC2::SubnetCidrBlock EC2::VPC EC2::VPCCidrBlock EC2::VPCEndpoint EC2::Volume ECR::Repository
+    ElasticBeanstalk::ApplicationVersion ElasticBeanstalk::ConfigurationTemplate ElasticLoadBalancingV2::ListenerRule
+    FIS::ExperimentTemplate IAM::AccessKey IAM::ManagedPolicy IAM::OIDCProvider IAM::SAMLProvider IAM::ServiceLinkedRole
+    InspectorV2::Filter KMS::Key Lambda::Alias Lambda::EventSourceMapping Lambda::LayerVersion
+    Lambda::LayerVersionPermission Lambda::Permission Lambda::Url Lambda::Version Route53::HealthCheck
+    Route53::HostedZone Route53::RecordSet Route53::RecordSetGroup SSM::Association SSM::MaintenanceWindow
+    SSM::MaintenanceWindowTarget SSM::MaintenanceWindowTask SSM::PatchBaseline Scheduler::Schedule";
+
+/// Types that change a setting of another resource, whatever it was before. An egress rule replaces the default rule.
+const SETTINGS: &str = "
+    EC2::SecurityGroupEgress EC2::SubnetNetworkAclAssociation ElasticLoadBalancingV2::ListenerCertificate
+    IAM::UserToGroupAddition SNS::TopicPolicy SQS::QueuePolicy SecretsManager::SecretTargetAttachment";
+
 fn stack_types() -> impl Iterator<Item = &'static ResourceType> {
     breakwater_control::install_descriptions();
     catalog::types().filter(|kind| kind.stack.is_some())
@@ -160,6 +179,27 @@ fn no_property_is_dropped_silently() {
         }
     }
     assert_eq!(dropped, [""; 0]);
+}
+
+/// Fails for a new type, until it searches for an existing resource or is listed as one that needs no search.
+#[test]
+fn no_type_adopts_an_existing_resource() {
+    let scope = Scope::new(AccountId::new("123456789012").unwrap(), Region::new("us-east-1").unwrap());
+    let listed = [ALWAYS_NEW, SETTINGS].into_iter().flat_map(str::split_whitespace);
+    let listed: Vec<String> = listed.map(|name| format!("AWS::{name}")).collect();
+    let mut unchecked = Vec::new();
+    for kind in stack_types() {
+        let none = Properties::new();
+        if let Some(existing) = kind.stack_type().calls.existing {
+            sent(kind, (existing.requests)(&none));
+            continue;
+        }
+        let is_looked_up = kind.find.is_some() && kind.planned_id(&scope, "name", &none).is_some();
+        if !is_looked_up && !listed.iter().any(|name| name == kind.name) {
+            unchecked.push(kind.name);
+        }
+    }
+    assert_eq!(unchecked, [""; 0]);
 }
 
 #[test]

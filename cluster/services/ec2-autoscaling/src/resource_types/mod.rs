@@ -5,8 +5,8 @@ mod items;
 
 use breakwater_aws::AwsError;
 use breakwater_descriptions::stack::{
-    Calls, Drift, Effect, Id, Naming, Observed, Properties, Reaction, Rules, StackType, Step, full_definition,
-    ignore_if, renamed, with_times, without_empty,
+    Calls, Drift, Effect, Existing, Id, Naming, Observed, Properties, Reaction, Rules, StackType, Step,
+    full_definition, ignore_if, renamed, with_times, without_empty,
 };
 use breakwater_descriptions::{ArnForm, Facet, Find, Listing, NOT_AT_AWS, ResourceType, ServiceDescription, query};
 use serde_json::json;
@@ -116,6 +116,10 @@ const POLICY_STACK: StackType = StackType {
     naming: Some(Naming { property: "PolicyName", chars_max: 255, is_lowercase: false }),
     id: Id::Created("/PolicyARN"),
     calls: Calls {
+        existing: Some(Existing::new(
+            |policy| by_name("DescribePolicies", "PolicyName", policy),
+            |_, response| response["ScalingPolicies"][0].is_object(),
+        )),
         create: |properties| Some(("PutScalingPolicy", without_empty(properties).into())),
         update: |update| {
             let name = json!({"PolicyName": policy_names(update.id).1});
@@ -162,6 +166,10 @@ const SCHEDULED_ACTION: ResourceType = ResourceType {
 const SCHEDULED_ACTION_STACK: StackType = StackType {
     naming: Some(Naming { property: "ScheduledActionName", chars_max: 255, is_lowercase: false }),
     calls: Calls {
+        existing: Some(Existing::new(
+            |action| by_name("DescribeScheduledActions", "ScheduledActionName", action),
+            |_, response| response["ScheduledUpdateGroupActions"][0].is_object(),
+        )),
         create: |properties| Some(put_action(properties)),
         update: |update| vec![put_action(&full_definition(update, "ScheduledActionName"))],
         delete: |_, properties, _| vec![("DeleteScheduledAction", properties.clone().into())],
@@ -194,6 +202,10 @@ const HOOK: ResourceType = ResourceType { name: "AWS::AutoScaling::LifecycleHook
 const HOOK_STACK: StackType = StackType {
     naming: Some(Naming { property: "LifecycleHookName", chars_max: 255, is_lowercase: false }),
     calls: Calls {
+        existing: Some(Existing::new(
+            |hook| by_name("DescribeLifecycleHooks", "LifecycleHookName", hook),
+            |_, response| response["LifecycleHooks"][0].is_object(),
+        )),
         create: |properties| Some(("PutLifecycleHook", without_empty(properties).into())),
         update: |update| vec![put_hook(&full_definition(update, "LifecycleHookName"))],
         delete: |_, properties, _| vec![("DeleteLifecycleHook", properties.clone().into())],
@@ -208,6 +220,12 @@ const HOOK_STACK: StackType = StackType {
     },
     ..StackType::DEFAULT
 };
+
+/// Describes the resource of a group that has the name in `property`. The request's member is that property's plural.
+fn by_name(operation: &'static str, property: &str, properties: &Properties) -> Vec<Step> {
+    let names_member = format!("{property}s");
+    vec![(operation, json!({GROUP_NAME: properties.get(GROUP_NAME), names_member: [properties.get(property)]}))]
+}
 
 /// Describes a resource of a group by its name.
 fn of_group(operation: &'static str, names_member: &str, target: &Observed<'_>) -> Step {

@@ -2,8 +2,9 @@
 
 use super::items::{ADDRESS_ASSOCIATION_ITEM, ADDRESS_ITEM, ADDRESSES, association};
 use super::{BASE, filtered, on_error, tagged, tagging};
+use breakwater_descriptions::json::items;
 use breakwater_descriptions::stack::{
-    Calls, Deletion, Drift, Effect, Id, Properties, Reaction, Rules, StackType, Step, has, renamed, string,
+    Calls, Deletion, Drift, Effect, Existing, Id, Properties, Reaction, Rules, StackType, Step, has, renamed, string,
 };
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType};
 use serde_json::{Value, json};
@@ -89,9 +90,20 @@ pub const ADDRESS_ASSOCIATION: ResourceType = ResourceType {
     ..BASE
 };
 
+/// Whether the address is associated with the same instance or interface already.
+fn has_association(properties: &Value, response: &Value) -> bool {
+    items(&response["Addresses"]).any(|address| {
+        let is_same =
+            |property: &str, member: &str| address[member].is_string() && address[member] == properties[property];
+        (is_same("AllocationId", "AllocationId") || is_same("EIP", "PublicIp"))
+            && (is_same("InstanceId", "InstanceId") || is_same("NetworkInterfaceId", "NetworkInterfaceId"))
+    })
+}
+
 const ADDRESS_ASSOCIATION_STACK: StackType = StackType {
     id: Id::Created("/AssociationId"),
     calls: Calls {
+        existing: Some(Existing::new(|_| vec![("DescribeAddresses", json!({}))], has_association)),
         create: |properties| {
             // EC2 takes only one of the two.
             let address = properties.get("EIP").filter(|_| !has(properties, "AllocationId"));

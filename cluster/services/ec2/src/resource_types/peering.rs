@@ -2,8 +2,10 @@
 
 use super::items::PEERING_ITEM;
 use super::{BASE, TAGGED_BY_ID, on_error, tagged};
-use breakwater_descriptions::json::keep_if;
-use breakwater_descriptions::stack::{Calls, Drift, Id, Observed, Properties, Rules, StackType, Step, modify};
+use breakwater_descriptions::json::{items, keep_if};
+use breakwater_descriptions::stack::{
+    Calls, Drift, Existing, Id, Observed, Properties, Rules, StackType, Step, modify,
+};
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, query};
 use serde_json::{Value, json};
 
@@ -13,6 +15,14 @@ const ACCEPTER_OPTIONS: &str = "PeerVpcPeeringConnectionOptions";
 
 fn is_live(connection: &Value) -> bool {
     matches!(connection["Status"]["Code"].as_str(), Some("pending-acceptance" | "active"))
+}
+
+/// Whether the two VPCs have a connection, in either direction.
+fn has_connection(properties: &Value, response: &Value) -> bool {
+    items(&response["VpcPeeringConnections"]).filter(|connection| is_live(connection)).any(|connection| {
+        let sides = [&connection["RequesterVpcInfo"]["VpcId"], &connection["AccepterVpcInfo"]["VpcId"]];
+        sides.contains(&&properties["VpcId"]) && sides.contains(&&properties["PeerVpcId"])
+    })
 }
 
 pub const CONNECTION: ResourceType = ResourceType {
@@ -63,6 +73,7 @@ const CONNECTION_STACK: StackType = StackType {
     id: Id::Created("/VpcPeeringConnection/VpcPeeringConnectionId"),
     identifiers: &["Id"],
     calls: Calls {
+        existing: Some(Existing::new(|_| vec![("DescribeVpcPeeringConnections", json!({}))], has_connection)),
         create: |properties| Some(("CreateVpcPeeringConnection", tagged(properties, &["vpc-peering-connection"]))),
         complete: |id, properties| {
             let accept = ("AcceptVpcPeeringConnection", json!({"VpcPeeringConnectionId": id}));

@@ -6,10 +6,12 @@ use super::items::{
 };
 use super::{BASE, SEPARATOR, TAGGED_BY_ID, filtered, id_part, joined_id, on_error, tagged};
 use breakwater_descriptions::json::{items, keep_if};
-use breakwater_descriptions::stack::{Calls, Deletion, Drift, Effect, Id, Reaction, Rules, StackType, has, string};
+use breakwater_descriptions::stack::{
+    Calls, Deletion, Drift, Effect, Existing, Id, Reaction, Rules, StackType, has, string,
+};
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, query};
 use ipnet::IpNet;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub const INTERNET_GATEWAY: ResourceType = ResourceType {
     name: "AWS::EC2::InternetGateway",
@@ -230,6 +232,14 @@ pub const TABLE_ASSOCIATION: ResourceType = ResourceType {
 const TABLE_ASSOCIATION_STACK: StackType = StackType {
     id: Id::Created("/AssociationId"),
     calls: Calls {
+        existing: Some(Existing::new(
+            |properties| vec![("DescribeRouteTables", json!({"RouteTableIds": [properties.get("RouteTableId")]}))],
+            |properties, response| {
+                let is_of_subnet =
+                    |one: &Value| one["SubnetId"].is_string() && one["SubnetId"] == properties["SubnetId"];
+                items(&response["RouteTables"][0]["Associations"]).any(is_of_subnet)
+            },
+        )),
         create: |properties| Some(("AssociateRouteTable", properties.clone().into())),
         delete: |id, _, _| vec![("DisassociateRouteTable", json!({"AssociationId": id}))],
         on_error,

@@ -4,8 +4,8 @@ use super::BASE;
 use super::items::{INSTANCE_PROFILE_ITEM, ROLE_ITEM};
 use breakwater_descriptions::json::{items, parsed, pluck};
 use breakwater_descriptions::stack::{
-    Calls, Deletion, Drift, ElementRequest, Naming, Observed, Properties, Read, ReadRequest, Rules, StackType, Step,
-    Update, exclude, list, modify,
+    Calls, Deletion, Drift, ElementRequest, Existing, Naming, Observed, Properties, Read, ReadRequest, Rules,
+    StackType, Step, Update, exclude, ignore_if, list, modify,
 };
 use breakwater_descriptions::{ArnForm, Find, Listing, ResourceType, Tagging, query};
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ pub struct Holder {
     pub member: &'static str,
     pub attach: &'static str,
     pub detach: &'static str,
+    pub get: &'static str,
     pub put: &'static str,
     pub delete: &'static str,
 }
@@ -26,6 +27,7 @@ pub const ROLES: Holder = Holder {
     member: "RoleName",
     attach: "AttachRolePolicy",
     detach: "DetachRolePolicy",
+    get: "GetRolePolicy",
     put: "PutRolePolicy",
     delete: "DeleteRolePolicy",
 };
@@ -35,6 +37,7 @@ pub const USERS: Holder = Holder {
     member: "UserName",
     attach: "AttachUserPolicy",
     detach: "DetachUserPolicy",
+    get: "GetUserPolicy",
     put: "PutUserPolicy",
     delete: "DeleteUserPolicy",
 };
@@ -44,6 +47,7 @@ pub const GROUPS: Holder = Holder {
     member: "GroupName",
     attach: "AttachGroupPolicy",
     detach: "DetachGroupPolicy",
+    get: "GetGroupPolicy",
     put: "PutGroupPolicy",
     delete: "DeleteGroupPolicy",
 };
@@ -160,6 +164,15 @@ const ROLE_STACK: StackType = StackType {
     ..StackType::DEFAULT
 };
 
+fn get_policies(properties: &Properties) -> Vec<Step> {
+    let name = properties.get("PolicyName");
+    let of = |Holder { property: holders, member, get, .. }: &Holder| {
+        let read = |holder: &Value| (*get, json!({*member: holder, "PolicyName": name}));
+        list(properties, holders).iter().map(read).collect::<Vec<Step>>()
+    };
+    HOLDERS.into_iter().flat_map(of).collect()
+}
+
 fn put_policies(properties: &Properties) -> Vec<Step> {
     let (name, document) = (properties.get("PolicyName"), properties.get("PolicyDocument"));
     let to = |Holder { property: holders, member, put, .. }: &Holder| {
@@ -194,6 +207,10 @@ pub const POLICY: ResourceType = ResourceType { name: "AWS::IAM::Policy", stack:
 
 const POLICY_STACK: StackType = StackType {
     calls: Calls {
+        existing: Some(Existing {
+            is_checked_on_update: true,
+            ..Existing::new(get_policies, |_, policy| !policy.is_null())
+        }),
         complete: |_, properties| put_policies(properties),
         update: |update| {
             let mut changed = update.new.effective.clone();
@@ -208,6 +225,8 @@ const POLICY_STACK: StackType = StackType {
                 .collect()
         },
         delete: |_, properties, _| delete_policies(properties, &Properties::new()),
+        // At AWS, a stack needs only the permission to write the policies.
+        on_error: |operation, e| ignore_if(operation.starts_with("Get") && e.status == 403),
         ..Calls::NONE
     },
     derived_attributes: |id, _| json!({"Id": id}),

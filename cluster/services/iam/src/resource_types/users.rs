@@ -5,8 +5,8 @@ use super::items::{GROUP_ITEM, USER_ITEM};
 use super::roles::{GROUPS, USERS, attached_policies, boundary, inline_policies, update_boundary};
 use breakwater_descriptions::json::pluck;
 use breakwater_descriptions::stack::{
-    Calls, Change, Deletion, Delivery, Drift, DynWork, Id, Lifecycle, Naming, Pending, Properties, Reaction, Read,
-    Rules, StackType, Step, Stop, Update, exclude, has, ignore_if, is_missing, list, renamed,
+    Calls, Change, Deletion, Delivery, Drift, DynWork, Id, Lifecycle, Naming, Pending, Properties, Read, Rules,
+    StackType, Step, Stop, Update, exclude, has, ignore_if, is_missing, list, renamed,
 };
 use breakwater_descriptions::{ArnForm, Facet, Find, Listing, NOT_AT_AWS, ResourceType, Tagging, query};
 use serde_json::{Value, json};
@@ -32,7 +32,8 @@ fn update_login(update: &Update<'_>) -> Option<Step> {
     if !new.contains_key(LOGIN) {
         return Some(("DeleteLoginProfile", json!({"UserName": update.id})));
     }
-    if update.response.is_null() {
+    // If the template adds a password, IAM refuses it for a user who has one. The stack would later delete that.
+    if update.response.is_null() || !(old.contains_key(LOGIN) || update.is_rollback) {
         return login("CreateLoginProfile", update.id, new);
     }
     let (operation, mut request) = login("UpdateLoginProfile", update.id, new)?;
@@ -48,12 +49,13 @@ fn update_path(update: &Update<'_>, operation: &'static str, member: &str) -> Op
 
 fn update_user(update: &Update<'_>) -> Vec<Step> {
     let user = &json!(update.id);
-    let mut steps = Vec::from_iter(update_path(update, "UpdateUser", "UserName"));
+    // The password is first. If it is refused after another change, the rollback would delete the user's own.
+    let mut steps = Vec::from_iter(update_login(update));
+    steps.extend(update_path(update, "UpdateUser", "UserName"));
     steps.extend(update_boundary(update, &USERS, "PutUserPermissionsBoundary", "DeleteUserPermissionsBoundary"));
     steps.extend(update.removed("Groups").into_iter().map(|group| membership("RemoveUserFromGroup", group, user)));
     steps.extend(update.added("Groups").into_iter().map(|group| membership("AddUserToGroup", group, user)));
     steps.extend(USERS.update_policies(update));
-    steps.extend(update_login(update));
     steps
 }
 
@@ -99,11 +101,7 @@ const USER_STACK: StackType = StackType {
             steps.push(("DeleteUser", user));
             steps
         },
-        on_error: |operation, e| match operation {
-            "CreateLoginProfile" => ignore_if(e.code == "EntityAlreadyExists"),
-            "GetLoginProfile" => ignore_if(is_missing(e)),
-            _ => Reaction::Fail,
-        },
+        on_error: |operation, e| ignore_if(operation == "GetLoginProfile" && is_missing(e)),
         ..Calls::NONE
     },
     attributes: |_, description| json!({"Arn": description["Arn"]}),

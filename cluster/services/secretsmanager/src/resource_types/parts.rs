@@ -5,7 +5,7 @@ use breakwater_aws::AwsError;
 use breakwater_descriptions::config::ConfigType;
 use breakwater_descriptions::json::{keep_if, pick};
 use breakwater_descriptions::stack::{
-    Calls, Change, Delivery, DynWork, Id, Lifecycle, Pending, Properties, Reaction, Rules, StackType, Stop,
+    Calls, Change, Delivery, DynWork, Existing, Id, Lifecycle, Pending, Properties, Reaction, Rules, StackType, Stop,
     full_definition, ignore_if, is_missing, renamed, string,
 };
 use breakwater_descriptions::{Find, Listing, ResourceType, catalog};
@@ -39,6 +39,10 @@ pub const POLICY: ResourceType = ResourceType {
 const POLICY_STACK: StackType = StackType {
     id: Id::Created("/ARN"),
     calls: Calls {
+        existing: Some(Existing::new(
+            |policy| vec![("GetResourcePolicy", json!({"SecretId": policy.get("SecretId")}))],
+            |_, response| response["ResourcePolicy"].is_string(),
+        )),
         create: |properties| Some(("PutResourcePolicy", properties.clone().into())),
         update: |update| vec![("PutResourcePolicy", full_definition(update, "SecretId").into())],
         delete: |id, _, _| vec![("DeleteResourcePolicy", json!({"SecretId": id}))],
@@ -63,6 +67,11 @@ pub const ROTATION: ResourceType = ResourceType {
 const ROTATION_STACK: StackType = StackType {
     id: Id::Created("/ARN"),
     calls: Calls {
+        // A secret that RDS manages always has a rotation. A stack only changes its schedule, and can't cancel it.
+        existing: Some(Existing::new(
+            |schedule| vec![("DescribeSecret", json!({"SecretId": schedule.get("SecretId")}))],
+            |_, secret| secret["RotationEnabled"] == true && secret["OwningService"].is_null(),
+        )),
         create: |properties| {
             Some(("RotateSecret", renamed(properties, &[(IMMEDIATELY, "RotateImmediately")], json!({}))))
         },

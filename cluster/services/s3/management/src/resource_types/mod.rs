@@ -5,7 +5,7 @@ mod items;
 mod proposal;
 mod settings;
 
-use breakwater_descriptions::stack::{Calls, Drift, Effect, Id, Naming, Properties, Rules, StackType, Step};
+use breakwater_descriptions::stack::{Calls, Drift, Effect, Existing, Id, Naming, Properties, Rules, StackType, Step};
 use breakwater_descriptions::{ArnForm, Find, Form, Listing, ResourceType, ServiceDescription, Tagging, query};
 use breakwater_types::Scope;
 use items::BUCKET_ITEM;
@@ -129,6 +129,10 @@ const POLICY_STACK: StackType = StackType {
     id: Id::Given(|properties| properties.get("Bucket").and_then(Value::as_str).unwrap_or_default().to_owned()),
     identifiers: &["Bucket"],
     calls: Calls {
+        existing: Some(Existing::new(
+            |properties| vec![("GetBucketPolicy", json!({"Bucket": properties.get("Bucket")}))],
+            |_, response| !response["Policy"].is_null(),
+        )),
         create: |properties| policy(properties.get("Bucket")?.as_str()?, properties).pop(),
         update: |update| policy(update.id, &update.new.effective),
         delete: |id, _, _| vec![("DeleteBucketPolicy", json!({"Bucket": id}))],
