@@ -231,7 +231,9 @@ def test_a_malformed_entry_fails_its_batch_before_anything_is_published(sns):
         invalid = {member: value for member, value in (valid | {"Id": "b"} | changes).items() if value}
         assert outcome(sns.publish_batch, TopicArn=topic, PublishBatchRequestEntries=[valid, invalid]) == code
     first = sns.publish(TopicArn=topic, Message="m", MessageGroupId="g", MessageDeduplicationId="other")
-    assert first["SequenceNumber"] == "10000000000000000001"
+    # If a batch had published its valid entry, this would be a duplicate with an earlier number.
+    second = sns.publish(TopicArn=topic, Message="m", MessageGroupId="g", MessageDeduplicationId="a")
+    assert int(first["SequenceNumber"]) < int(second["SequenceNumber"])
     assert "FifoThroughputScope" not in sns.get_topic_attributes(TopicArn=topic)["Attributes"]
     sns.delete_topic(TopicArn=topic)
 

@@ -20,6 +20,12 @@ pub fn sequence_number(sequence: u64) -> String {
     (SEQUENCE_BASE + u128::from(sequence)).to_string()
 }
 
+/// A restore or a lost majority sets a topic's counter back. The time in microseconds is a lower bound, so that no
+/// number is used again.
+fn sequence_after(last: u64, unix_ms: i64) -> u64 {
+    (last + 1).max(u64::try_from(unix_ms).unwrap_or(0) * 1_000)
+}
+
 /// The deduplication record of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecentMessage {
@@ -98,7 +104,7 @@ pub async fn next(
     }
     let counter_key = Namespace(scope).sequence(&topic.name);
     let counter = store.find::<u64>(call, counter_key.clone()).await?;
-    let sequence = counter.as_ref().map_or(0, |counter| counter.record) + 1;
+    let sequence = sequence_after(counter.as_ref().map_or(0, |counter| counter.record), *unix_ms);
     let unchanged = |found: Option<Compare>, key: &[u8]| found.unwrap_or_else(|| Compare::Absent(key.to_vec()));
     let compares = vec![
         unchanged(recent.map(|stored| stored.unchanged()), &recent_key),
@@ -112,6 +118,14 @@ pub async fn next(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sequence_numbers_ascend_although_the_counter_or_the_clock_goes_back() {
+        let backed_up = sequence_after(0, 5_000);
+        let lost = sequence_after(sequence_after(backed_up, 6_000), 6_000);
+        assert!(sequence_after(backed_up, 6_001) > lost);
+        assert_eq!(sequence_after(lost, 1_000), lost + 1);
+    }
 
     #[test]
     fn only_messages_of_fifo_topics_have_ids() {

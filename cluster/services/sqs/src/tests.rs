@@ -1,6 +1,7 @@
 //! Handlers and tasks on one node.
 
-use crate::record::DELETED;
+use crate::messages::receipts::handle_of;
+use crate::record::{Address, DELETED};
 use crate::{Context, Settings, tasks};
 use breakwater_aws::AwsError;
 use breakwater_kms_contract::{Keys, KmsNodes, record};
@@ -8,6 +9,7 @@ use breakwater_rehearsal::Behaviour;
 use breakwater_resources::internal_queues::{Channel, Consumer, Disposition, Message, NewMessage};
 use breakwater_resources::queues::Source;
 use breakwater_service_testkit::TestNode;
+use breakwater_sqs_store::Receipt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -92,6 +94,19 @@ async fn an_unreadable_record_keeps_its_messages_and_a_deleted_name_is_freed() {
     region.collect_garbage().await;
     assert_eq!(region.node.get::<i64>(&deleted).await.unwrap(), None);
     assert_eq!(region.ctx.machine().queues().len(), 1);
+}
+
+#[tokio::test]
+async fn a_handle_from_before_a_restore_does_not_delete_a_waiting_message() {
+    let region = Region::start(1 << 20).await;
+    let address = Address::parse(&region.node.scope, "a").unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let queue = region.ctx.find_cached(&address, deadline).await.unwrap().unwrap();
+    // The region's first message had this handle, and the backup is older than that message.
+    let handle = handle_of(&queue, Receipt { sequence: 0, receives: 1 });
+    region.send("a").await.unwrap();
+    region.ok("DeleteMessage", json!({"QueueUrl": "a", "ReceiptHandle": handle})).await;
+    assert_eq!(region.receive("a").await.len(), 1);
 }
 
 #[tokio::test]
