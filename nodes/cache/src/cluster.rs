@@ -9,7 +9,7 @@ use crate::redis::{Session, internal_name};
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, Published};
 use breakwater_cache_contract::shards::{Range, Shard, expand, format_ranges, parse, server_id};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The file from which a server loads the cluster's topology.
@@ -91,6 +91,8 @@ pub fn nodes(me: &Peer, initial_role: InitialRole<'_>, others: &[(Peer, Vec<Rang
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNode {
     pub id: String,
+    /// The address of its cluster bus, unless Redis doesn't know it.
+    pub bus: Option<SocketAddr>,
     pub is_me: bool,
     /// The node's real id isn't known until the handshake completes.
     pub is_handshaking: bool,
@@ -103,15 +105,24 @@ pub struct ClusterNode {
     pub has_open_slots: bool,
 }
 
+/// Returns the IP address and the port of the bus from `IP:PORT@BUS,HOST`.
+fn parse_bus(addresses: &str) -> Option<SocketAddr> {
+    let (address, bus) = addresses.split(',').next()?.split_once('@')?;
+    Some(SocketAddr::new(address.rsplit_once(':')?.0.parse().ok()?, bus.parse().ok()?))
+}
+
 /// Parses a line such as `ID IP:PORT@BUS,HOST myself,master - 0 0 7 connected 0-5460 [93->-ID]`.
 pub fn parse_node(line: &str) -> Option<ClusterNode> {
     let words: Vec<&str> = line.split(' ').collect();
-    let [id, _, flags, primary, ping_sent, pong_received, _, link, slots @ ..] = &words[..] else { return None };
+    let [id, addresses, flags, primary, ping_sent, pong_received, _, link, slots @ ..] = &words[..] else {
+        return None;
+    };
     let has = |flag: &str| flags.split(',').any(|other| other == flag);
     let (open, slots): (Vec<&str>, Vec<&str>) =
         slots.iter().filter(|slot| !slot.is_empty()).partition(|slot| slot.starts_with('['));
     Some(ClusterNode {
         id: (*id).to_owned(),
+        bus: parse_bus(addresses),
         is_me: has("myself"),
         is_handshaking: has("handshake"),
         is_responding: *ping_sent == "0" && *pong_received != "0" && *link == "connected",
@@ -281,6 +292,7 @@ mod tests {
     fn a_primary_claims_what_it_lacks() {
         let node = |id: &str, slots: &[Range]| ClusterNode {
             id: id.to_owned(),
+            bus: None,
             is_me: id == "me",
             is_handshaking: false,
             is_responding: true,

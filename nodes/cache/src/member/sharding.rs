@@ -1,16 +1,20 @@
 //! Keeps a server's view of its Redis cluster in line with the records: its peers, and the owner of each slot.
 
-use super::{FAILURES_MAX, Member, Role};
+use super::{FAILURES_MAX, Key, Member, Role};
 use crate::cluster::{self, ClusterNode, InitialRole, Peer};
 use crate::error::CacheError;
-use breakwater_cache_contract::servers::CacheRecord;
+use crate::introductions::Action;
+use breakwater_cache_contract::servers::{CacheRecord, NodeRequest, NodeResponse};
 use breakwater_cache_contract::shards::{Range, Shard, expand, server_id};
 use breakwater_supervisor::{Programs, Timeout};
-use std::collections::BTreeSet;
+use breakwater_types::NodeName;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
 const CLUSTER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const REPORTS_TIMEOUT: Duration = Duration::from_millis(400);
 /// A Redis primary serves clients two seconds after its start.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -117,6 +121,32 @@ impl Member {
         }
     }
 
+    /// Returns those of the servers with these ids that their hosts report as running.
+    async fn running_peers(&self, shards: &[(CacheRecord, Shard)], ids: &BTreeSet<String>) -> BTreeSet<String> {
+        let mut by_host: BTreeMap<NodeName, Vec<(Key, String)>> = BTreeMap::new();
+        for (record, shard) in shards {
+            for member in &record.members {
+                let id = server_id(shard, member.n);
+                if ids.contains(&id) {
+                    by_host.entry(member.host.clone()).or_default().push(((record.id.clone(), member.n), id));
+                }
+            }
+        }
+        let mut calls = Vec::new();
+        for (host, servers) in by_host {
+            calls.push(self.running_on(host, servers));
+        }
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    /// The same for one host. `servers` has the member and the id of each.
+    async fn running_on(&self, host: NodeName, servers: Vec<(Key, String)>) -> Vec<String> {
+        let response = self.host.peers.call(&host, &NodeRequest::Reports, REPORTS_TIMEOUT).await;
+        let Ok(NodeResponse::Reports { reports, .. }) = response else { return Vec::new() };
+        let is_running = |key: &Key| reports.iter().any(|one| one.id == key.0 && one.n == key.1 && one.is_running);
+        servers.into_iter().filter_map(|(key, id)| is_running(&key).then_some(id)).collect()
+    }
+
     /// Introduces the server to its peers, removes deleted ones, and has a primary claim its slots.
     pub(super) async fn reconcile_cluster(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let Some(shard) = &record.shard else { return Ok(()) };
@@ -131,12 +161,20 @@ impl Member {
             self.kill().await;
             return Err(CacheError::NotReady("restarting a previous primary that has an unfinished slot migration"));
         }
-        let (peers, one_way) = (self.peers(&shards), session.one_way_links().await?);
-        let peer_ids: Vec<&str> = peers.iter().map(|(peer, _)| peer.id.as_str()).collect();
-        let due = self.introductions.due(&peer_ids, &nodes, &one_way, Instant::now());
+        let one_way = session.one_way_links().await?;
+        let peers: Vec<Peer> = self.peers(&shards).into_iter().map(|(peer, _)| peer).collect();
+        let plan = self.introductions.plan(&peers, &nodes, &one_way, Instant::now());
+        let running = self.running_peers(&shards, &plan.unconfirmed()).await;
         let session = self.session()?;
-        for (peer, _) in peers.iter().filter(|(peer, _)| due.contains(&peer.id.as_str())) {
-            session.meet(peer).await?;
+        for action in plan.actions(&running) {
+            match action {
+                Action::Meet(peer) => session.meet(peer).await?,
+                Action::Forget(id) => match session.forget_node(id).await {
+                    // The handshake has ended meanwhile.
+                    Err(CacheError::CommandRejected(_)) => {}
+                    result => result?,
+                },
+            }
         }
         let ids = |(record, shard): &(CacheRecord, Shard)| {
             record.members.iter().map(|member| server_id(shard, member.n)).collect::<Vec<_>>()
