@@ -18,8 +18,6 @@ use breakwater_types::{GroupId, NodeName, Region, Scope};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-/// The account of DynamoDB's own tables, such as the ledger of transactions.
-const INTERNAL_ACCOUNT: &str = "000000000000";
 const CONTROL_GROUPS: [(GroupId, &str); 5] = [
     (GroupId::META, "Control store"),
     (GroupId::AUDIT, "Audit events"),
@@ -260,7 +258,7 @@ fn table_and_indexes(table: &TableRecord, leaders: Option<&Mirror>) -> Vec<Resou
         }
     };
     // The authorizer knows the tags of tables.
-    let access = (table.scope.account.as_str() != INTERNAL_ACCOUNT).then(|| Access {
+    let access = (!tables::is_internal(&table.scope.account, &table.name)).then(|| Access {
         account: table.scope.account.clone(),
         action: "dynamodb:DescribeTable",
         arn: table.arn(),

@@ -175,7 +175,11 @@ async fn require_key(ctx: &Context, call: &Call, key: &[u8], missing: String) ->
 
 async fn require_table(ctx: &Context, call: &Call, account: &AccountId, name: &str) -> Result<(), AwsError> {
     let key = breakwater_dynamodb::tables::key(&Scope::new(account.clone(), call.scope.region.clone()), name);
-    require_key(ctx, call, &key, format!("The account {account} has no table {name}.")).await
+    let missing = format!("The account {account} has no table {name}.");
+    if breakwater_dynamodb::tables::is_internal(account, name) {
+        return Err(not_found(missing));
+    }
+    require_key(ctx, call, &key, missing).await
 }
 
 /// The controller finds an instance by its id alone, so this check protects those of other accounts.

@@ -4,8 +4,8 @@ use super::context::Context;
 use crate::rpc::{
     PartitionAnswer, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, QueryRead, ScanRead, WriteDone,
 };
-use crate::tables::Billing;
 use crate::tables::record::SLOTS;
+use crate::tables::{Billing, is_internal};
 use crate::throughput::metrics::Consumed;
 use crate::throughput::throttles::Throttles;
 use breakwater_items::capacity::{read_units, transactional_read_units, write_units};
@@ -150,7 +150,7 @@ impl Consumption {
             }
             let add = |index: Option<&str>, name: &str, value: f64| {
                 // As at AWS, zeros aren't reported.
-                if value > 0.0 {
+                if value > 0.0 && !is_internal(&table.scope.account, &table.name) {
                     let mut dimensions = vec![("TableName", table.name.as_str())];
                     dimensions.extend(index.map(|index| ("GlobalSecondaryIndexName", index)));
                     let metric = MetricName::new(&table.scope.account, "AWS/DynamoDB", name, &dimensions);

@@ -191,7 +191,19 @@ fn is_foreign(scope: &Scope, given: &str) -> bool {
 pub fn own_table<'a>(scope: &Scope, given: Option<&'a str>) -> Result<&'a str, AwsError> {
     let given = given.unwrap_or("");
     let name = table_name(given);
-    if is_foreign(scope, given) || crate::tables::is_copy(name) { Err(no_table()) } else { Ok(name) }
+    if is_foreign(scope, given) || crate::tables::is_internal(&scope.account, name) {
+        Err(no_table())
+    } else {
+        Ok(name)
+    }
+}
+
+/// Refuses the name of an internal table for a new table.
+pub fn check_not_reserved(scope: &Scope, name: &str) -> Result<(), AwsError> {
+    match crate::tables::is_internal(&scope.account, name) {
+        true => Err(invalid(format!("The table name {name} is reserved in the account {}", scope.account))),
+        false => Ok(()),
+    }
 }
 
 pub fn table_arn(scope: &Scope, given: Option<&str>) -> Vec<Arn> {

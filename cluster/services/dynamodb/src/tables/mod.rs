@@ -32,6 +32,16 @@ pub fn is_copy(name: &str) -> bool {
     name.starts_with(COPY_PREFIX)
 }
 
+/// The ledger and the hidden copies are stored under this account id. AWS gives it to no account, but an operator can.
+pub const INTERNAL_ACCOUNT: &str = "000000000000";
+/// The name of the ledger of transactions.
+pub const LEDGER: &str = "transactions";
+
+/// Whether a table belongs to the region itself. No operation lists it, reads it or changes it.
+pub fn is_internal(account: &AccountId, name: &str) -> bool {
+    is_copy(name) || (account.as_str() == INTERNAL_ACCOUNT && name == LEDGER)
+}
+
 /// Returns the account and the name of the table that a hidden copy was made of.
 pub fn source_of_copy(name: &str) -> Option<(AccountId, &str)> {
     let mut parts = name.strip_prefix(COPY_PREFIX)?.split(':');

@@ -17,7 +17,7 @@ use breakwater_dynamodb::operations::table_schema::{
     constrain_throughput,
 };
 use breakwater_dynamodb::operations::throughput::{OnDemandThroughput, RequestedLimits, WarmThroughput, billing};
-use breakwater_dynamodb::operations::validate::{Constraints, own_table, table_arn, table_name};
+use breakwater_dynamodb::operations::validate::{Constraints, check_not_reserved, own_table, table_arn, table_name};
 use breakwater_dynamodb::tables::limits::{ThroughputLimits, initial_partitions};
 use breakwater_dynamodb::tables::{self, TableRecord, TableStatus};
 use breakwater_kms_contract::Key;
@@ -205,6 +205,7 @@ pub async fn create_with(
     of_indexes.chain([request.limits()]).try_for_each(|limits| limits.check_format(ctx))?;
     let (limits, scaling) =
         (request.limits().create(ThroughputLimits::default(), billing, None)?, &ctx.settings.scaling);
+    check_not_reserved(&call.scope, table_name(request.table_name.as_deref().unwrap_or_default()))?;
     let name = own_table(&call.scope, request.table_name.as_deref())?.to_owned();
     let encryption = match &request.key {
         Some(key) => {

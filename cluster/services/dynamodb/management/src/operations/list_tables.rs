@@ -53,7 +53,7 @@ impl Operation for ListTables {
             .scan_prefix(&prefix)
             .into_iter()
             .map(|entry| String::from_utf8_lossy(&entry.key[prefix.len()..]).into_owned())
-            .filter(|name| *name > after && !breakwater_dynamodb::tables::is_copy(name))
+            .filter(|name| *name > after && !tables::is_internal(&call.scope.account, name))
             .collect();
         let more = names.len() > limit;
         names.truncate(limit);

@@ -12,7 +12,7 @@ use breakwater_dynamodb::operations::new_partitions::NewPartitions;
 use breakwater_dynamodb::operations::shapes::{description, seconds};
 use breakwater_dynamodb::operations::table_schema::{Definitions, Index, Throughput, check_name, constrain_throughput};
 use breakwater_dynamodb::operations::throughput::{OnDemandThroughput, RequestedLimits, billing};
-use breakwater_dynamodb::operations::validate::{Constraints, table_arn};
+use breakwater_dynamodb::operations::validate::{Constraints, check_not_reserved, table_arn};
 use breakwater_dynamodb::tables::limits::{index_billing, initial_partitions};
 use breakwater_dynamodb::tables::{self, TableRecord, TableStatus};
 use breakwater_items::schema::{GlobalIndex, IndexProjection, KeyAttribute, LocalIndex};
@@ -177,6 +177,7 @@ impl Target<'_> {
                 global_indexes::check_for(ctx, member, SPLITS)?;
             }
         }
+        check_not_reserved(&call.scope, self.name.unwrap_or_default())?;
         self.keys.check(source)?;
         let mut table = restored_table(source, self.name.unwrap_or_default(), call.clock.unix_ms());
         if self.billing_mode.is_some() || self.throughput.is_some() {

@@ -227,9 +227,11 @@ pub fn no_resource(arn: &str) -> AwsError {
 /// The table that an ARN of this account and region names.
 pub fn name_of_arn<'a>(call: &Call, arn: &'a str) -> Result<&'a str, AwsError> {
     let prefix = call.scope.arn("dynamodb", "table/");
-    arn.strip_prefix(&prefix)
+    let name = arn
+        .strip_prefix(&prefix)
         .filter(|name| !name.is_empty())
-        .ok_or_else(|| invalid(format!("Invalid TableArn: Invalid ResourceArn provided as input {arn}")))
+        .ok_or_else(|| invalid(format!("Invalid TableArn: Invalid ResourceArn provided as input {arn}")))?;
+    if tables::is_internal(&call.scope.account, name) { Err(no_resource(arn)) } else { Ok(name) }
 }
 
 /// Changes the table that an ARN names, and answers nothing.

@@ -18,8 +18,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// AWS gives no account this id, but an operator can.
-const ACCOUNT: &str = "000000000000";
+const ACCOUNT: &str = tables::INTERNAL_ACCOUNT;
 
 pub(super) fn scope(ctx: &Context) -> Result<Scope, String> {
     Ok(Scope { account: AccountId::new(ACCOUNT).map_err(|e| e.to_string())?, ..(*ctx.settings.scope).clone() })

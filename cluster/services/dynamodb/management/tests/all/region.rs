@@ -178,6 +178,11 @@ impl Region {
         Ok(Region { context: front.context(), control: reconciler.context(), scope, clock, groups, fronts, dir })
     }
 
+    /// Makes the following calls in another account.
+    pub fn use_account(&mut self, id: &str) {
+        self.scope = Arc::new(Scope::new(AccountId::new(id).unwrap(), self.scope.region.clone()));
+    }
+
     fn call_of(&self) -> Call {
         Call {
             request_id: RequestId::random(),

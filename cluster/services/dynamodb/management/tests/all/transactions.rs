@@ -139,3 +139,33 @@ async fn cancellation_reasons_and_idempotency_tokens() {
     assert_eq!(region.refused("TransactWriteItems", twice).await.1, expected);
     region.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_account_that_stores_the_ledger_cannot_see_or_change_it() {
+    let mut region = Region::start(1).await.unwrap();
+    region.use_account("000000000000");
+    open(&region).await;
+    region.done("TransactWriteItems", json!({"TransactItems": [change(0, 5), change(1, -5)]})).await;
+    assert_eq!(region.done("ListTables", json!({})).await["TableNames"], json!(["bank", "branch"]));
+    let (name, arn) = ("transactions", "arn:aws:dynamodb:us-east-1:000000000000:table/transactions");
+    for (operation, request) in [
+        ("DescribeTable", json!({"TableName": name})),
+        ("UpdateTable", json!({"TableName": name, "DeletionProtectionEnabled": false})),
+        ("DeleteTable", json!({"TableName": name})),
+        ("Scan", json!({"TableName": name})),
+        ("DeleteItem", json!({"TableName": arn, "Key": {"token": {"S": "a"}}})),
+        ("ExecuteStatement", json!({"Statement": "SELECT * FROM transactions"})),
+        ("TagResource", json!({"ResourceArn": arn, "Tags": [{"Key": "a", "Value": "b"}]})),
+        ("ListTagsOfResource", json!({"ResourceArn": arn})),
+    ] {
+        assert_eq!(region.refused(operation, request).await.0, "ResourceNotFoundException", "{operation}");
+    }
+    let request = json!({
+        "TableName": name,
+        "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+        "BillingMode": "PAY_PER_REQUEST",
+    });
+    assert!(region.refused("CreateTable", request).await.1.contains("is reserved"));
+    region.stop().await;
+}
