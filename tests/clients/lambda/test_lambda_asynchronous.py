@@ -2,6 +2,7 @@
 
 import collections
 import json
+import os
 
 import pytest
 from calls import until
@@ -119,6 +120,19 @@ def test_a_function_a_topic_a_bus_and_a_bucket_are_destinations(rehearsal_accoun
             lambda: s3.list_objects_v2(Bucket=bucket, Prefix=f"aws/lambda/async/{function.name}/").get("Contents"), bool, 60
         )
         assert json.load(s3.get_object(Bucket=bucket, Key=stored["Key"])["Body"])["requestContext"]["requestId"] == request
+
+
+def test_a_burst_initializes_no_more_environments_at_once_than_the_hosts_have_processors(sources):
+    code = "import time\nbegan = time.time()\ntime.sleep(1)\ninit = [began, time.time()]\nhandler = lambda *_: init\n"
+    succeeded = sources.queue()
+    function = sources.create(code, [PERMISSIONS])
+    function.call(CONFIGURE, MaximumRetryAttempts=0, DestinationConfig=destinations(OnSuccess=succeeded.arn))
+    for _ in range(32):
+        send(function, {})
+    inits = {tuple(json.loads(message["Body"])["responsePayload"]) for message in succeeded.consume(32)}
+    concurrent = max(sum(began <= moment < ended for began, ended in inits) for moment, _ in inits)
+    # Calls may spread over the three hosts.
+    assert concurrent <= 3 * os.cpu_count()
 
 
 def test_throttled_events_wait_and_rehearsal_mode_repeats_some(rehearsal_account):

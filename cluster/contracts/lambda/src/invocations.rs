@@ -49,7 +49,7 @@ pub enum Outcome {
     NeedsSetup,
     /// [`Invocation::concurrency_max`] is reached.
     Throttled,
-    /// The host has no room for another environment of this account.
+    /// The host has no room for another environment of this account, or too many others are initializing.
     HostFull,
     /// The runtime is still being installed. The text describes the current step.
     Installing(String),

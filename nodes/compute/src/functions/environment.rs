@@ -2,6 +2,7 @@
 
 use super::Functions;
 use super::init::Exit;
+use super::initializations::Slot;
 use super::output::Output;
 use super::pool::Call;
 use super::process::{Process, Start};
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// An initialization that takes longer uses up the first call's timeout.
 const INIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// For fetching the code and creating the namespaces.
+/// From a call's arrival: for waiting for a slot, fetching the code and creating the namespaces.
 const CREATE_TIMEOUT: Duration = START_TIMEOUT.saturating_sub(INIT_TIMEOUT).saturating_sub(Duration::from_secs(5));
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Freezing wakes every thread, so an environment under load isn't frozen between its calls.
@@ -55,10 +56,17 @@ impl Drop for Membership {
     }
 }
 
-pub async fn run(functions: Arc<Functions>, id: u64, setup: Setup, calls: UnboundedReceiver<Call>) {
+pub async fn run(
+    functions: Arc<Functions>,
+    id: u64,
+    setup: Setup,
+    calls: UnboundedReceiver<Call>,
+    arrived: Instant,
+    mut slot: Option<Slot>,
+) {
     let mut membership = Membership { functions: functions.clone(), id, calls };
     let Some(mut call) = membership.calls.recv().await else { return };
-    let created = Environment::create(functions, id, setup, &call.invocation).await;
+    let created = Environment::create(functions, id, setup, &call.invocation, arrived + CREATE_TIMEOUT).await;
     let mut environment = match created {
         Ok(environment) => environment,
         Err(error) => {
@@ -67,7 +75,7 @@ pub async fn run(functions: Arc<Functions>, id: u64, setup: Setup, calls: Unboun
         }
     };
     loop {
-        let (result, is_reusable) = environment.serve(&call).await;
+        let (result, is_reusable) = environment.serve(&call, slot.take()).await;
         membership.finish(call, result, is_reusable);
         let Some(next) = environment.wait_for_call(&mut membership).await else { break };
         call = next;
@@ -117,6 +125,7 @@ impl Environment {
         id: u64,
         setup: Setup,
         invocation: &Arc<Invocation>,
+        deadline: Instant,
     ) -> Result<Environment> {
         let runtime = Runtime::find(&setup.runtime).context("the host doesn't know the runtime")?;
         match functions.runtimes.prepare(runtime) {
@@ -127,7 +136,7 @@ impl Environment {
         let (mut output, writer) = Output::new(&functions.host, invocation, setup.logging.as_ref())?;
         output.begin_call(invocation);
         let start = Start { id, runtime, setup: &setup, invocation, log_stream: &output.stream, output: writer };
-        let started = tokio::time::timeout(CREATE_TIMEOUT, Process::start(&functions, start)).await;
+        let started = tokio::time::timeout_at(deadline, Process::start(&functions, start)).await;
         let (process, listener) = started.context("the environment wasn't created in time")??;
         let reporter = Reporter::new(&setup, &functions.host.clock);
         output.report(reporter.init_start(runtime));
@@ -143,7 +152,7 @@ impl Environment {
     }
 
     /// Also returns whether the environment can take another call.
-    async fn serve(&mut self, call: &Call) -> (Result<Outcome, Failure>, bool) {
+    async fn serve(&mut self, call: &Call, slot: Option<Slot>) -> (Result<Outcome, Failure>, bool) {
         let invocation = &call.invocation;
         let timeout = Duration::from_secs(self.setup.timeout_s.into());
         let mut started = Instant::now();
@@ -161,6 +170,7 @@ impl Environment {
             }
             started += *init_duration.insert(started.elapsed().min(INIT_TIMEOUT));
         }
+        drop(slot);
         self.output.report(self.reporter.start(invocation));
         if ending.fault.is_none() {
             let remaining_ms = timeout.saturating_sub(started.elapsed()).as_millis() as i64;

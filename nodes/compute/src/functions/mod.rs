@@ -10,6 +10,7 @@ mod cgroups;
 mod code;
 mod environment;
 mod init;
+mod initializations;
 mod output;
 mod pool;
 mod process;
@@ -28,7 +29,7 @@ use crate::host::{Control, Host};
 use crate::instances::blocking;
 use anyhow::{Context, Result, ensure};
 use breakwater_lambda_contract::{
-    Failure, Invocation, Language, NodeRequest, Outcome, Readiness, Response, Runtime, Setup,
+    Code, Failure, Invocation, Language, NodeRequest, Outcome, Readiness, Response, Runtime, Setup,
 };
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_node::Source;
@@ -36,6 +37,7 @@ use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::NodeKind;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use initializations::{Initializations, Slot};
 use parking_lot::Mutex;
 use pool::{Assignment, Pool, Size};
 use serde::Serialize;
@@ -45,6 +47,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OnceCell, oneshot, watch};
+use tokio::time::Instant;
 
 /// The ids of a function's processes, as at AWS.
 const USER_ID: u32 = 993;
@@ -86,6 +89,7 @@ pub struct Functions {
     memory_mib: u64,
     has_memory_controller: bool,
     pool: Mutex<Pool>,
+    initializations: Initializations,
     code: code::Cache,
     runtimes: Arc<runtimes::Installer>,
     /// The first environment creates it.
@@ -109,6 +113,7 @@ pub async fn start(host: &Arc<Host>) -> Result<Arc<Functions>> {
         memory_mib,
         has_memory_controller: cgroups::has_memory_controller(host.instances.top_cgroups()),
         pool: Mutex::default(),
+        initializations: Initializations::new(std::thread::available_parallelism().map_or(2, usize::from)),
         code: code::Cache::default(),
         runtimes: runtimes::Installer::new(host)?,
         shared: OnceCell::new(),
@@ -185,15 +190,29 @@ impl Functions {
             Ok(room) => room,
             Err(error) => return encode(Err::<(), _>(Failure::permanent(error))),
         };
+        let arrived = Instant::now();
+        // A runbook's script doesn't wait for a slot, because only a call in the pool can be cancelled.
+        let is_script = setup.as_ref().is_some_and(|setup| matches!(setup.code, Code::Inline { .. }));
+        let mut slot: Option<Slot> = None;
         loop {
             let (reply, response) = oneshot::channel();
-            let assignment = self.pool.lock().assign(&invocation, room.filter(|_| setup.is_some()), reply);
+            let may_start = setup.is_some() && (is_script || slot.is_some());
+            let assignment = self.pool.lock().assign(&invocation, room.filter(|_| may_start), reply);
             match assignment {
+                // An environment may become idle meanwhile, so the call is assigned again.
+                Assignment::Refused(Outcome::NeedsSetup) if setup.is_some() => {
+                    let acquired = self.initializations.acquire(&invocation, arrived).await;
+                    if acquired.is_none() {
+                        return encode(Ok(Outcome::HostFull));
+                    }
+                    slot = acquired;
+                    continue;
+                }
                 Assignment::Refused(outcome) => return encode(Ok(outcome)),
-                Assignment::Warm => {}
+                Assignment::Warm => slot = None,
                 Assignment::Cold { id, calls } => {
                     let setup = setup.take().expect("the pool adds an environment only if there is a setup");
-                    tokio::spawn(environment::run(self.clone(), id, *setup, calls));
+                    tokio::spawn(environment::run(self.clone(), id, *setup, calls, arrived, slot.take()));
                 }
             }
             // A failure would claim that the handler hasn't run.
@@ -208,6 +227,7 @@ impl Functions {
     /// Refuses further calls, and gives the running ones and their output some time.
     pub async fn drain(&self) {
         respond_with(&self.host.control, Failure::retryable("the node is stopping"));
+        self.initializations.close();
         let mut count = self.environment_count();
         if *count.borrow() == 0 {
             return;
