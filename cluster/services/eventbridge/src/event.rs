@@ -5,6 +5,7 @@ use breakwater_aws::AwsError;
 use breakwater_meta::records::to_stored;
 use breakwater_resources::bus_events::BusEvent;
 use breakwater_resources::internal_queues::{Channel, NewMessage};
+use breakwater_resources::queues::escape_noncharacters;
 use breakwater_types::{Region, Scope, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -57,7 +58,7 @@ impl Event {
             id: event.id,
             bus: BusName::default_of(&Scope::new(event.account.clone(), region.clone())),
             origin: Origin::Put,
-            json,
+            json: escape_noncharacters(json),
             ingested_unix_ms: event.unix_ms,
             trace_header: event.trace_header.clone(),
             resumes_at: None,

@@ -15,8 +15,6 @@ use uuid::Uuid;
 
 /// What a time adds to the size of an entry.
 const TIME_BYTES: usize = 14;
-/// An entry's size counts neither the envelope nor escapes.
-const ENVELOPE_BYTES_MAX: usize = 64 << 10;
 const SOURCE_CHARS_MAX: usize = 256;
 const DETAIL_TYPE_CHARS_MAX: usize = 128;
 /// The end of the year 9999.
@@ -97,8 +95,9 @@ impl Entry {
         // The call's header has the count that stops recursion, so an entry can't replace it.
         let header = self.trace_header.as_deref().filter(|header| header.bytes().all(|byte| byte.is_ascii_graphic()));
         let event = Event::of_service(&event.with_trace_header(call.trace_header().or(header)), &call.scope.region);
-        if event.json.len() > EVENT_BYTES_MAX + ENVELOPE_BYTES_MAX {
-            return Err(invalid_argument("Resources", "is too long"));
+        // An entry's size counts neither the envelope nor escapes, but functions, queues and dead-letter queues do.
+        if event.json.len() > EVENT_BYTES_MAX {
+            return Err(invalid_argument("Detail", "is too long: the event with its envelope exceeds 1 MiB"));
         }
         Ok(Event { bus: bus.clone(), ingested_unix_ms: call.received_unix_ms, ..event })
     }

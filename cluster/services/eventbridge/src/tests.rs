@@ -101,6 +101,21 @@ async fn a_large_event_reaches_each_target_once_although_its_deliveries_need_sev
 }
 
 #[tokio::test]
+async fn an_event_is_refused_unless_it_fits_a_dead_letter_queue() {
+    let region = Region::start().await;
+    let target = json!({"Id": "a", "Arn": format!("{QUEUE}-missing"), "DeadLetterConfig": {"Arn": QUEUE}});
+    region.put_rule("r", json!([target])).await;
+    // The second event leaves no room for all attributes, and has a character that SQS refuses.
+    for (room, failed) in [(100, 1), (300, 0)] {
+        let detail = json!({"text": "x".repeat((1 << 20) - room), "end": "\u{ffff}"}).to_string();
+        let request = json!({"Entries": [{"Source": "shop", "DetailType": "t", "Detail": detail}]});
+        assert_eq!(region.call("PutEvents", request).await["FailedEntryCount"], failed);
+    }
+    let letter: Value = serde_json::from_str(&region.receive(1).await[0]).unwrap();
+    assert_eq!(letter["detail"]["end"], "\u{ffff}");
+}
+
+#[tokio::test]
 async fn a_pattern_that_exceeds_its_budget_does_not_stop_other_rules() {
     let region = Region::start().await;
     for rule in ["1", "2"] {
@@ -123,7 +138,8 @@ async fn the_outbox_needs_a_rule_and_a_repeated_drain_delivers_once() {
     for event in [first.clone(), first, event(2)] {
         let success = region.node.platform.events.outbox_all(&[event]);
         region.ctx.meta.txn(Txn { success, ..Txn::default() }, deadline()).await.unwrap();
-        region.run(tasks::DrainOutbox(region.ctx.clone())).await;
+        let events = tasks::DrainOutbox(region.ctx.clone());
+        region.run(breakwater_resources::Outbox::new(&region.node.platform, region.ctx.mirror.clone(), events)).await;
     }
     assert_eq!(region.receive(2).await, ["1", "2"]);
     assert_eq!(region.ctx.mirror.count_prefix(OUTBOX.as_bytes()), 0);

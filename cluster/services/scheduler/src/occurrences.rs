@@ -8,6 +8,7 @@ use breakwater_event_targets::timers::{Firing, Timed};
 use breakwater_event_targets::{Endpoint, Failure, Identity, consume, deadline};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_resources::internal_queues::{Channel, Consumer, Disposition, Message, NewMessage};
+use breakwater_resources::queues::MESSAGE_BYTES_MAX;
 use breakwater_types::{Scope, rfc3339};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,9 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
+
+/// Context attributes can make an input several times as long. The rest of a message is for the dead letter's attributes.
+const DEAD_LETTER_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (16 << 10);
 
 /// It is stored. It has the schedule as it was when the timer fired.
 #[derive(Serialize, Deserialize)]
@@ -154,15 +158,16 @@ impl Deliverer {
             Err(attributes) => attributes,
         };
         tracing::debug!(schedule = schedule.arn(), code = %failure.error.code, "failed to call target, giving up");
+        let body = &input[..input.floor_char_boundary(DEAD_LETTER_BYTES_MAX)];
         attributes.extend([
             ("ERROR_CODE", failure.error.code.into_owned()),
             ("EXECUTION_ID", execution_id),
-            ("IS_PAYLOAD_TRUNCATED", false.to_string()),
+            ("IS_PAYLOAD_TRUNCATED", (body.len() < input.len()).to_string()),
             ("SCHEDULED_TIME", rfc3339(occurrence.scheduled_unix_s)),
             ("SCHEDULE_ARN", schedule.arn()),
             ("TARGET_ARN", schedule.target.arn.clone()),
         ]);
-        self.give_up(schedule, &input, attributes).await.map(|()| Disposition::Delete)
+        self.give_up(schedule, body, attributes).await.map(|()| Disposition::Delete)
     }
 }
 

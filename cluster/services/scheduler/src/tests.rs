@@ -107,6 +107,23 @@ async fn a_throttled_call_is_retried_and_then_becomes_a_dead_letter() {
 }
 
 #[tokio::test]
+async fn an_input_that_outgrows_a_queue_becomes_a_truncated_dead_letter() {
+    let region = Region::start().await;
+    let mut request = schedule("rate(1 day)");
+    request["Name"] = "a".repeat(64).into();
+    request["Target"]["Input"] = "<aws.scheduler.schedule-arn>".repeat(9_300).into();
+    request["Target"]["DeadLetterConfig"] = json!({"Arn": format!("{QUEUE}-failed")});
+    region.call("CreateSchedule", request).await.unwrap();
+    for response in [Err(AwsError::client("InvalidParameterValue", "too long")), Ok(json!({}))] {
+        region.node.gateway.respond("SendMessage", response);
+    }
+    region.fire_after(0).await;
+    let letter = region.calls(2).await.remove(1).input;
+    assert!(letter["MessageBody"].as_str().unwrap().len() < 1 << 20);
+    assert_eq!(letter["MessageAttributes"]["IS_PAYLOAD_TRUNCATED"]["StringValue"], "true");
+}
+
+#[tokio::test]
 async fn deleting_a_group_deletes_only_its_schedules() {
     let region = Region::start().await;
     let mut request = schedule("at(2030-01-01T00:00:00)");

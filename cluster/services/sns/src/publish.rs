@@ -5,6 +5,7 @@ use crate::fifo::{self, Next};
 use crate::matching::recipients;
 use crate::prelude::*;
 use crate::record::{Delivery, Message, MessageKind, delivery_key, message_key};
+use breakwater_resources::queues::MESSAGE_BYTES_MAX;
 use breakwater_service_keys::Actor;
 use uuid::Uuid;
 
@@ -13,6 +14,9 @@ pub const SUBJECT_CHARS_MAX: usize = 100;
 const BATCH_MAX: usize = 10;
 const ENTRY_ID_CHARS_MAX: usize = 80;
 const ATTRIBUTE_NAME_BYTES_MAX: usize = 256;
+/// The members of an envelope other than the text and the attributes, and the JSON around one attribute.
+const ENVELOPE_BYTES_MAX: usize = 8 << 10;
+const ATTRIBUTE_JSON_BYTES: usize = 24;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -87,6 +91,17 @@ impl MessageInput {
         self.message.len() + self.message_attributes.iter().map(attribute).sum::<usize>()
     }
 
+    /// Whether the envelope fits a queue or a function. Escapes can make a text six times as long.
+    fn fits_envelope(&self) -> bool {
+        let escaped = |text: &str| Value::from(text).to_string().len();
+        let mut bytes = ENVELOPE_BYTES_MAX + escaped(&self.message);
+        for (name, Attribute { data_type, string_value, binary_value }) in &self.message_attributes {
+            let value_bytes: usize = string_value.iter().chain(binary_value).map(String::as_str).map(escaped).sum();
+            bytes += ATTRIBUTE_JSON_BYTES + name.len() + escaped(data_type) + value_bytes;
+        }
+        bytes <= MESSAGE_BYTES_MAX
+    }
+
     fn fifo_ids(&self, topic: &Topic) -> Result<Option<(String, String)>, AwsError> {
         fifo::ids(topic, self.message_group_id.as_deref(), self.message_deduplication_id.as_deref(), &self.message)
     }
@@ -137,6 +152,11 @@ impl MessageInput {
             trace_header: None,
         })
     }
+}
+
+/// Whether a subscription's messages or dead letters go to a queue or a function.
+fn limits_size(subscription: &Subscription) -> bool {
+    matches!(subscription.protocol.as_str(), "sqs" | "lambda") || subscription.attributes.contains_key("RedrivePolicy")
 }
 
 /// Returns the writes that store a message and its deliveries. There are none if no subscription matches.
@@ -202,6 +222,9 @@ impl Context {
         let Destination { scope, topic, subscriptions, key } = destination;
         let trace_header = call.trace_header().map(str::to_owned);
         let message = Message { trace_header, ..input.message(scope, topic, self.clock.unix_ms())? };
+        if subscriptions.iter().any(limits_size) && !input.fits_envelope() {
+            return Err(invalid("Message too long: with its escapes, it exceeds the 1 MiB of a queue or a function"));
+        }
         if let Some(ids) = input.fifo_ids(topic)? {
             return self.publish_in_order(call, destination, message, &ids, receipt).await;
         }
@@ -354,5 +377,20 @@ impl ResourceOperation for PublishBatch {
             }
         }
         Ok(json!({"Successful": successful, "Failed": failed}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_escapes_of_six_bytes_make_a_message_too_long_for_a_queue() {
+        let fits = |input: Value| MessageInput::deserialize(input).unwrap().fits_envelope();
+        let control_characters = "\u{1}".repeat(200_000);
+        assert!(fits(json!({"Message": "\"".repeat(BYTES_MAX)})));
+        assert!(!fits(json!({"Message": control_characters})));
+        let attributes = json!({"a": {"DataType": "String", "StringValue": control_characters}});
+        assert!(!fits(json!({"Message": "text", "MessageAttributes": attributes})));
     }
 }

@@ -6,7 +6,7 @@ use breakwater_build::boxed;
 use breakwater_descriptions::json::without_nulls;
 use breakwater_rehearsal::{Behaviour, Rehearsals};
 use breakwater_resources::functions::{Functions, Invocation, InvocationType, Invoker};
-use breakwater_resources::queues::{Queues, Source, trace_attributes};
+use breakwater_resources::queues::{Queues, Source, dead_letter_attributes, trace_attributes};
 use breakwater_resources::{Client, Clients, Platform, RoleRequest};
 use breakwater_types::{AccountId, Scope, stable_hash};
 use serde_json::{Value, json};
@@ -109,8 +109,8 @@ impl Sender {
         body: &str,
         attributes: Vec<(&'static str, String)>,
     ) -> Result<(), AwsError> {
-        let attributes = attributes.iter().filter(|(_, value)| !value.is_empty());
-        let attributes = Value::from_iter(attributes.map(|(name, value)| (*name, string_attribute(value))));
+        let attributes = Vec::from_iter(attributes.into_iter().map(|(name, value)| (name, "String", value)));
+        let attributes = dead_letter_attributes(body, attributes);
         self.send_message(to, json!({"MessageBody": body, "MessageAttributes": attributes})).await
     }
 
@@ -121,8 +121,4 @@ impl Sender {
         let mut draw = self.rehearsals.next_draw(account, Behaviour::Duplicates, name)?;
         draw.chance(REPEAT_CHANCE).then(|| rehearsal.scaled(draw.duration(&REPEAT_DELAYS)))
     }
-}
-
-fn string_attribute(value: &str) -> Value {
-    json!({"DataType": "String", "StringValue": value})
 }

@@ -10,7 +10,7 @@ use breakwater_aws::AwsError;
 use breakwater_resources::Client;
 use breakwater_resources::functions::{FunctionRunner, Invocation, InvocationType, Invoker};
 use breakwater_resources::internal_queues::Disposition;
-use breakwater_resources::queues::is_transient;
+use breakwater_resources::queues::{dead_letter_attributes, escape_noncharacters, is_transient};
 use breakwater_types::{AccountId, Region, Scope, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -126,7 +126,7 @@ impl Report {
             role_arn,
             destination_arn,
             kind,
-            body,
+            body: escape_noncharacters(body),
             trace_header: None,
         }
     }
@@ -186,11 +186,12 @@ impl Report {
 
     fn attributes(&self) -> Value {
         let ReportKind::DeadLetter { request_id, status, message } = &self.kind else { return json!({}) };
-        json!({
-            "RequestID": {"DataType": "String", "StringValue": request_id},
-            "ErrorCode": {"DataType": "Number", "StringValue": status.to_string()},
-            "ErrorMessage": {"DataType": "String", "StringValue": message},
-        })
+        let attributes = vec![
+            ("RequestID", "String", request_id.clone()),
+            ("ErrorCode", "Number", status.to_string()),
+            ("ErrorMessage", "String", message.clone()),
+        ];
+        dead_letter_attributes(&self.body, attributes)
     }
 
     fn object_key(&self, address: &Address, unix_s: i64) -> String {
