@@ -54,10 +54,15 @@ struct ItemFailure {
 
 /// Returns for each item whether it failed. A malformed response or an unknown identifier fails them all.
 pub fn failures<T>(items: &[Item<T>], response: &FunctionResponse, reports_failures: bool) -> Vec<bool> {
-    if response.function_error.is_some() || !reports_failures || response.payload.is_empty() {
+    if response.function_error.is_some() || !reports_failures || is_empty(&response.payload) {
         return vec![response.function_error.is_some(); items.len()];
     }
     reported_failures(items, &response.payload).unwrap_or_else(|| vec![true; items.len()])
+}
+
+/// As at AWS, an empty string and an empty list are empty responses too.
+fn is_empty(payload: &[u8]) -> bool {
+    matches!(payload.trim_ascii(), b"" | b"\"\"") || serde_json::from_slice::<[(); 0]>(payload).is_ok()
 }
 
 fn reported_failures<T>(items: &[Item<T>], payload: &[u8]) -> Option<Vec<bool>> {
@@ -84,7 +89,7 @@ mod tests {
             failures(&items(&[1, 1]), &response, is_reported)
         };
         let listing = |entries: &str| format!(r#"{{"batchItemFailures": [{entries}]}}"#);
-        for payload in ["", "null", "{}", r#"{"batchItemFailures": null}"#, &listing("")] {
+        for payload in ["", "null", "{}", "[]", "[ ]\n", r#""""#, r#"{"batchItemFailures": null}"#, &listing("")] {
             assert_eq!(failed(payload, true), [false, false], "{payload}");
         }
         for entry in [
@@ -96,6 +101,7 @@ mod tests {
         ] {
             assert_eq!(failed(&listing(entry), true), [true, true], "{entry}");
         }
+        assert_eq!([failed(r#"["m1"]"#, true), failed(r#""m1""#, true)], [[true, true]; 2]);
         let second = listing(r#"{"itemIdentifier": "m1"}"#);
         assert_eq!([failed(&second, true), failed(&second, false)], [[false, true], [false, false]]);
     }
