@@ -16,6 +16,7 @@ use breakwater_meta::{MetaClient, Mirror};
 use breakwater_metrics::{MetricName, MetricSender, Minute, Unit, publish};
 use breakwater_rehearsal::Rehearsals;
 use breakwater_resources::internal_queues::InternalQueues;
+use breakwater_resources::queues::Queues;
 use breakwater_resources::resource_policies::for_authorization;
 use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{
@@ -69,6 +70,7 @@ pub struct Context {
     pub(crate) clients: Clients,
     pub(crate) direct_reads: Arc<DirectReads>,
     pub(crate) internal_queues: Arc<InternalQueues>,
+    pub(crate) queues: Arc<Queues>,
     pub(crate) rehearsals: Arc<Rehearsals>,
     pub(crate) keys: ServiceKeys,
     pub(crate) data_keys: DataKeyCache,
@@ -148,6 +150,7 @@ impl Context {
             clients: platform.clients(PRINCIPAL),
             direct_reads: platform.direct_reads.clone(),
             internal_queues: platform.internal_queues.clone(),
+            queues: platform.queues.clone(),
             rehearsals: platform.rehearsals.clone(),
             data_keys: DataKeyCache::new(keys.clone()),
             keys,

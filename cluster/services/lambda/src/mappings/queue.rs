@@ -1,31 +1,37 @@
 //! Reads a queue: receive, invoke, delete. A message that isn't deleted returns after its visibility timeout.
 //!
-//! A FIFO queue delivers nothing of a group that has messages in flight, so a group has one batch at a time.
+//! A FIFO queue delivers nothing of a group that has messages in flight, so a group has one batch at a time. Its
+//! messages are held in flight for as long as their handler may be running, even if its host or this node fails.
 
 use super::batch::{self, Item};
 use super::poller::{Poller, RETRY_DELAY};
 use super::record::Mapping;
 use super::request::RECEIVE_MAX;
-use crate::errors::invalid;
+use super::shard::lease_ms;
+use crate::context::request_deadline;
+use crate::errors::{conflict, invalid};
 use crate::functions::check_invocable;
-use crate::invoke::RECURSIONS_MAX;
 use crate::invoke::trace::{self, Trace};
+use crate::invoke::{RECURSIONS_MAX, Resolved};
 use breakwater_aws::AwsError;
 use breakwater_resources::Client;
-use breakwater_resources::queues::is_transient;
+use breakwater_resources::functions::FunctionResponse;
+use breakwater_resources::queues::{Hold, is_transient};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 const CONCURRENCY_DEFAULT: usize = 16;
 const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Longer than the delay between a batch's attempts.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(750);
 const DELETE_ATTEMPTS_MAX: usize = 5;
+const HOLD_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -208,11 +214,21 @@ async fn process(poller: &Poller<'_>, items: Vec<Item<Receipt>>, resumes: &Mutex
     });
     let batches = Vec::from_iter(groups.into_iter().flat_map(|group| batch::split(group, mapping.batch_size)));
     for items in batches {
-        let failures = invoke(poller, &items, resumes).await?;
-        let succeeded = items.into_iter().zip(&failures).filter(|(_, has_failed)| !**has_failed);
-        let handles = Vec::from_iter(succeeded.map(|(item, _)| item.details.handle));
+        let failures = match invoke(poller, &items, resumes).await {
+            Ok(failures) => failures,
+            // The handler may still be running, so the hold stays.
+            Err(error) if error.status == 500 => return Err(error),
+            Err(error) => {
+                release(poller, &items).await;
+                return Err(error);
+            }
+        };
+        let handles = succeeded_handles(&items, &failures);
         delete(poller, &handles).await?;
         poller.count("DeletedEventCount", handles.len());
+        if failures.contains(&true) {
+            release(poller, &items).await;
+        }
         if handles.is_empty() {
             // A function that fails every batch gets fewer of them.
             poller.pause(RETRY_DELAY).await;
@@ -224,6 +240,62 @@ async fn process(poller: &Poller<'_>, items: Vec<Item<Receipt>>, resumes: &Mutex
     Ok(())
 }
 
+fn succeeded_handles(items: &[Item<Receipt>], failures: &[bool]) -> Vec<String> {
+    let succeeded = items.iter().zip(failures).filter(|(_, has_failed)| !**has_failed);
+    succeeded.map(|(item, _)| item.details.handle.clone()).collect()
+}
+
+/// Returns whether all the messages were still in flight.
+async fn hold(poller: &Poller<'_>, items: &[Item<Receipt>], duration_min: Duration) -> Result<bool, AwsError> {
+    let hold = Hold {
+        scope: &poller.mapping.scope,
+        queue_arn: &poller.mapping.source_arn,
+        receipt_handles: items.iter().map(|item| item.details.handle.as_str()).collect(),
+        elapsed: items.first().map_or(Duration::ZERO, |first| first.details.received.elapsed()),
+        duration_min,
+    };
+    poller.ctx.queues.sender()?.hold(hold, request_deadline()).await
+}
+
+/// A call may reach its host late, after other hosts have refused it. So its lease counts from each renewal.
+async fn renew_hold(poller: &Poller<'_>, items: &[Item<Receipt>], lease: Duration) -> Infallible {
+    loop {
+        sleep(HOLD_RENEWAL_INTERVAL).await;
+        if let Err(error) = hold(poller, items, lease).await {
+            tracing::warn!(mapping = poller.mapping.id, ?error, "failed to extend visibility timeout, will retry");
+        }
+    }
+}
+
+/// Lets the remaining messages of a FIFO batch return when the queue's own visibility timeout ends.
+async fn release(poller: &Poller<'_>, items: &[Item<Receipt>]) {
+    if poller.mapping.is_fifo()
+        && let Err(error) = hold(poller, items, Duration::ZERO).await
+    {
+        tracing::warn!(mapping = poller.mapping.id, ?error, "failed to release messages, they will return later");
+    }
+}
+
+/// Makes one call. The messages of a FIFO queue are held first.
+async fn attempt(
+    poller: &Poller<'_>,
+    target: &Resolved,
+    items: &[Item<Receipt>],
+    trace_header: Option<&str>,
+) -> Result<(FunctionResponse, Vec<bool>), AwsError> {
+    if !poller.mapping.is_fifo() {
+        return poller.invoke(target, items, trace_header).await;
+    }
+    let lease = Duration::from_millis(lease_ms(target.version.timeout_s).unsigned_abs()) + HOLD_RENEWAL_INTERVAL;
+    if !hold(poller, items, lease).await? {
+        return Err(conflict("The visibility timeout of the batch ended before the function was invoked."));
+    }
+    tokio::select! {
+        result = poller.invoke(target, items, trace_header) => result,
+        never = renew_hold(poller, items, lease) => match never {},
+    }
+}
+
 /// Retries a call that didn't start, until the visibility timeout ends. That of a FIFO queue must also end by then.
 async fn invoke(poller: &Poller<'_>, items: &[Item<Receipt>], resumes: &Mutex<Instant>) -> Result<Vec<bool>, AwsError> {
     let trace_header =
@@ -231,7 +303,7 @@ async fn invoke(poller: &Poller<'_>, items: &[Item<Receipt>], resumes: &Mutex<In
     let mut visibility = None;
     loop {
         let target = poller.target().await?;
-        let error = match poller.invoke(&target, items, trace_header).await {
+        let error = match attempt(poller, &target, items, trace_header).await {
             Err(error) if matches!(error.status, 429 | 503) => error,
             result => return result.map(|(_, failures)| failures),
         };

@@ -37,7 +37,7 @@ const LEASE_MARGIN_MS: i64 = 2_000;
 const REPORT_RECORD_BYTES_MAX: usize = BATCH_BYTES_MAX / 10 * 4;
 
 /// A host ends a call within this time, even if its caller is gone.
-fn lease_ms(timeout_s: u32) -> i64 {
+pub fn lease_ms(timeout_s: u32) -> i64 {
     i64::from(timeout_s) * 1_000 + START_TIMEOUT.as_millis() as i64 + LEASE_MARGIN_MS
 }
 

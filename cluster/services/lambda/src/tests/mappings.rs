@@ -1,15 +1,21 @@
-//! A stream's mapping, with SQS's real store for its checkpoints.
+//! Mappings, with SQS's real store for their checkpoints and messages.
 
-use super::{Region, deadline};
+use super::{Host, Region, deadline};
 use crate::mappings::{self, MAPPING};
 use crate::tasks::CollectCheckpoints;
 use breakwater_aws::AwsError;
-use breakwater_lambda_contract::Readiness;
+use breakwater_lambda_contract::{NodeRequest, Readiness};
+use breakwater_meta::records::from_message;
 use breakwater_resources::Leadership;
+use breakwater_transport::{Handler, Inbound, Kind, Refusal};
+use breakwater_types::NodeKind;
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
 
 const STREAM: &str = "arn:aws:dynamodb:us-east-1:111122223333:table/t/stream/2026-01-01T00:00:00.000";
 
@@ -45,4 +51,60 @@ async fn latest_outlasts_its_iterator_and_checkpoints_end_with_their_mapping() {
     worker.await.unwrap().unwrap();
     node.run_once(&CollectCheckpoints(ctx.clone())).await.unwrap();
     assert!(store.local_checkpoints().is_empty());
+}
+
+/// Signals each call. If it is lost, the outcome of its calls is unknown.
+struct ObservedHost {
+    host: Arc<Host>,
+    is_lost: bool,
+    called: Notify,
+}
+
+impl Handler for ObservedHost {
+    fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+        if matches!(from_message::<NodeRequest>(&call.payload), Ok(NodeRequest::Invoke(_))) {
+            self.called.notify_one();
+            if self.is_lost {
+                return Box::pin(async { Err((Refusal::Failed, "the host was lost".to_owned())) });
+            }
+        }
+        self.host.clone().handle(call)
+    }
+}
+
+#[tokio::test]
+async fn a_fifo_batch_stays_invisible_only_while_its_handler_may_be_running() {
+    for is_lost in [true, false] {
+        let region = Region::start(Readiness::Ready).await;
+        region.create().await.unwrap();
+        let Region { node, ctx, host } = &region;
+        let host = Arc::new(ObservedHost { host: host.clone(), is_lost, called: Notify::new() });
+        node.platform.transport.register(Kind::Functions, &[NodeKind::Control], host.clone());
+        // The function's timeout is three seconds too.
+        let attributes = json!({"FifoQueue": "true", "ContentBasedDeduplication": "true", "VisibilityTimeout": "3"});
+        node.invoke("sqs", "CreateQueue", json!({"QueueName": "q.fifo", "Attributes": attributes})).await.unwrap();
+        let message = json!({"QueueUrl": "q.fifo", "MessageBody": "text", "MessageGroupId": "g"});
+        node.invoke("sqs", "SendMessage", message).await.unwrap();
+        node.gateway.respond("GetQueueAttributes", Ok(json!({"Attributes": attributes})));
+        // The host's response is no JSON, so a batch that it completes has failed.
+        let source = "arn:aws:sqs:us-east-1:111122223333:q.fifo";
+        let request = json!({"EventSourceArn": source, "FunctionResponseTypes": ["ReportBatchItemFailures"]});
+        let id = region.ok("CreateEventSourceMapping", request).await["UUID"].take();
+        node.sync(&ctx.mirror).await.unwrap();
+
+        let receive = json!({"QueueUrl": "q.fifo", "MessageSystemAttributeNames": ["All"]});
+        node.gateway.respond("ReceiveMessage", node.invoke("sqs", "ReceiveMessage", receive.clone()).await);
+        node.gateway.respond("ReceiveMessage", Err(AwsError::access_denied("only one batch is scripted")));
+        let key = MAPPING.key(&node.scope, id.as_str().unwrap());
+        let worker = tokio::spawn(mappings::run(ctx.clone(), key, Leadership(Arc::new(|| Some(1)))));
+        timeout_at(deadline(), host.called.notified()).await.unwrap();
+        node.invoke("lambda", "DeleteEventSourceMapping", json!({"UUID": id})).await.unwrap();
+        worker.await.unwrap().unwrap();
+
+        for (elapsed_ms, is_visible) in [(4_000, !is_lost), (80_000, true)] {
+            node.clock.advance_ms(elapsed_ms);
+            let response = node.invoke("sqs", "ReceiveMessage", receive.clone()).await.unwrap();
+            assert_eq!(response["Messages"][0].is_object(), is_visible, "lost: {is_lost}, after {elapsed_ms} ms");
+        }
+    }
 }

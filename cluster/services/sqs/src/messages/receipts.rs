@@ -2,19 +2,22 @@
 
 use super::batch::{self, BatchRequest};
 use crate::context::Context;
-use crate::errors::{in_range, invalid_value, shortened, unexpected_response};
-use crate::record::{QUEUE, Queue};
+use crate::errors::{in_range, invalid_value, no_queue, shortened, unexpected_response};
+use crate::record::{Address, QUEUE, Queue};
 use crate::settings::VISIBILITY_S;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::{Access, AwsError, Call, Plane};
 use breakwater_metrics::Unit;
+use breakwater_resources::queues::Hold;
 use breakwater_resources::{ResourceOperation, operation};
 use breakwater_sqs_store::{Action, Outcome, Receipt, ReceiptError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 type Results = Vec<Result<Value, AwsError>>;
 
@@ -117,6 +120,23 @@ async fn change_visibility(
         ))
     };
     apply(ctx, call, &queue, entries, parse, Action::ChangeVisibility).await
+}
+
+/// Implements [`breakwater_resources::queues::QueueSender::hold`].
+pub async fn hold(ctx: &Context, hold: Hold<'_>, deadline: Instant) -> Result<bool, AwsError> {
+    let address = Address::parse(hold.scope, hold.queue_arn)?;
+    let queue = ctx.find_cached(&address, deadline).await?.ok_or_else(no_queue)?;
+    let remaining = Duration::from_secs(queue.settings.visibility_s.into()).saturating_sub(hold.elapsed);
+    let timeout_ms = u32::try_from(remaining.max(hold.duration_min).as_millis()).unwrap_or(u32::MAX);
+    let mut changes = Vec::new();
+    for handle in hold.receipt_handles {
+        changes.push((parse_handle(&queue, handle)?, timeout_ms));
+    }
+    match ctx.change(queue.reference(), Action::ChangeVisibility(changes), deadline).await? {
+        // A timeout of twelve hours can't be extended, but its message is still in flight.
+        Outcome::Receipts(results) => Ok(results.iter().all(|it| matches!(it, Ok(()) | Err(ReceiptError::TooLong)))),
+        _ => Err(unexpected_response()),
+    }
 }
 
 fn ids_of(request: &BatchRequest<ReceiptRequest>) -> Result<Vec<String>, AwsError> {

@@ -3,7 +3,7 @@
 use super::attributes::{self, SentAttributes, checksum, is_text, md5_of};
 use super::batch::{self, BatchRequest};
 use super::envelope::{Contents, Envelope, MessageKey, Payload};
-use super::{check_token, hash_of};
+use super::{check_token, hash_of, receipts};
 use crate::context::Context;
 use crate::errors::{in_range, invalid, invalid_value, missing, no_queue, shortened, unexpected_response};
 use crate::record::{Address, QUEUE, Queue};
@@ -13,7 +13,7 @@ use breakwater_aws::{Access, AwsError, Call, Plane};
 use breakwater_meta::records::to_stored;
 use breakwater_metrics::Unit;
 use breakwater_rehearsal::Behaviour;
-use breakwater_resources::queues::{QueueSender, Source};
+use breakwater_resources::queues::{Hold, QueueSender, Source};
 use breakwater_resources::resource_policies::allows_service;
 use breakwater_resources::{ResourceOperation, operation};
 use breakwater_service_keys::{Actor, Authority, ServiceCall};
@@ -289,5 +289,9 @@ impl QueueSender for Context {
             .await?;
             results.into_iter().try_for_each(|result| result.map(drop))
         })
+    }
+
+    fn hold<'s>(&'s self, hold: Hold<'s>, deadline: Instant) -> BoxFuture<'s, Result<bool, AwsError>> {
+        Box::pin(receipts::hold(self, hold, deadline))
     }
 }
