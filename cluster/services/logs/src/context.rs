@@ -1,6 +1,7 @@
 //! The state that the operations and tasks share.
 
 use crate::errors::{invalid, not_found, unexpected_response};
+use crate::events::SpanCache;
 use crate::record::{GROUP, GROUPS, LogGroup, PREFIX, STREAM, TAGGED_GROUP, key, parse_identifier};
 use breakwater_aws::{Authorizer, AwsError, Call};
 use breakwater_blobs::Blobs;
@@ -43,6 +44,7 @@ pub struct Context {
     pub(crate) mirror: Arc<Mirror>,
     group: Arc<ServiceGroup<LogService>>,
     pub(crate) blobs: Arc<Blobs>,
+    pub(crate) segment_spans: SpanCache,
     pub(crate) clock: SharedClock,
     pub(crate) formats: Arc<Formats>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
@@ -106,6 +108,7 @@ impl Context {
                 LogService { machine: Arc::default(), clock: clock.clone(), bytes_max },
             ),
             blobs: platform.blobs.clone(),
+            segment_spans: SpanCache::default(),
             clock,
             formats: platform.formats.clone(),
             authorizer: platform.authorizer.clone(),

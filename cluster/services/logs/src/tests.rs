@@ -1,10 +1,11 @@
 //! Handlers and tasks on one node.
 
-use crate::record::SEGMENT_BLOBS;
+use crate::events::{Position, Scan, Selection};
+use crate::record::{GROUPS, LogGroup, SEGMENT_BLOBS};
 use crate::{Context, tasks};
 use breakwater_aws::AwsError;
 use breakwater_kms_contract::{Keys, KmsNodes, record};
-use breakwater_meta::records::{NodeRecord, node_key, to_stored};
+use breakwater_meta::records::{NodeRecord, from_stored, node_key, to_stored};
 use breakwater_resources::Blob;
 use breakwater_resources::Task;
 use breakwater_resources::functions::{FunctionResponse, FunctionRunner, Invocation, InvocationType, Script};
@@ -136,6 +137,31 @@ async fn pages_merge_segments_and_blocks_in_both_directions_and_the_last_token_r
 }
 
 #[tokio::test]
+async fn a_late_stream_does_not_make_each_page_read_all_segments() {
+    let region = Region::start(1 << 20).await;
+    for segment in 0..6 {
+        for (stream, start_ms) in [("a", 0), ("b", HOUR_MS)] {
+            region.put(stream, &Vec::from_iter((0..10).map(|event| start_ms + segment * 10 + event))).await.unwrap();
+        }
+        region.pack().await;
+    }
+    let group: LogGroup = from_stored(&region.ctx.mirror.scan_prefix(GROUPS.as_bytes())[0].value).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let (mut token, mut times, mut pages) = (Some(Position::at(0)), Vec::new(), 0);
+    while let Some(from) = token {
+        let selection = Selection { from, until: Position::at(i64::MAX), is_backward: false, has_stream: &|_| true };
+        let mut scan = Scan::open(&region.ctx, &group, selection, deadline).await.unwrap();
+        while let Some(event) = scan.next(1, deadline).await.unwrap() {
+            times.push(event.position.timestamp - region.start_ms);
+        }
+        // Each segment and each block costs over 2,000 bytes.
+        assert!(scan.scanned_bytes < 12_000 && pages < 30, "page {pages} scanned {} bytes", scan.scanned_bytes);
+        (token, pages) = (scan.remainder(), pages + 1);
+    }
+    assert_eq!(times, Vec::from_iter((0..60).chain(HOUR_MS..HOUR_MS + 60)));
+}
+
+#[tokio::test]
 async fn a_full_account_is_throttled_until_its_events_expire_and_a_deleted_group_leaves_nothing() {
     let region = Region::start(2 * (4_096 + 60)).await;
     region.put("a", &[1]).await.unwrap();
@@ -189,6 +215,21 @@ async fn blocks_are_not_packed_before_their_filters_have_seen_them() {
         assert_eq!(region.collect_garbage().await, blobs);
         region.run(tasks::ApplyFilters(region.ctx.clone())).await;
     }
+}
+
+#[tokio::test]
+async fn a_test_of_a_filter_is_refused_before_its_response_outgrows_its_messages() {
+    let region = Region::start(1 << 20).await;
+    let test = |pattern: &str, messages: Vec<String>| {
+        let request = json!({"filterPattern": pattern, "logEventMessages": messages});
+        region.node.invoke("logs", "TestMetricFilter", request)
+    };
+    let response = test("[a, ...]", vec!["x ".repeat(500); 50]).await.unwrap();
+    assert_eq!(response["matches"][49]["extractedValues"]["$500"], "x");
+    let many_fields = test("[a, ...]", vec!["x ".repeat(40_000); 50]).await.unwrap_err();
+    assert!(many_fields.message.contains("too large"), "{many_fields}");
+    let long = test("{ $.a = 1 }", vec![format!("[{}0]", "0,".repeat(1 << 20))]).await.unwrap_err();
+    assert_eq!(long.code, "InvalidParameterException");
 }
 
 /// Records the messages of each asynchronous call, unless it has an error to return.

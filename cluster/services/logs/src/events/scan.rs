@@ -1,5 +1,6 @@
 //! Merges the blocks and segments of a log group into one sequence of events. Each is opened only when the merge reaches it.
 
+use super::spans::{self, Span};
 use crate::context::{Context, EVALUATOR};
 use crate::errors::limit_exceeded;
 use crate::record::{LogGroup, blob_name};
@@ -14,6 +15,9 @@ use tokio::time::Instant;
 
 /// The memory of the blocks that are open at once, because their times overlap.
 const OPEN_BYTES_MAX: usize = 256 << 20;
+/// Above this, a segment's blocks that are more than [`LOOKAHEAD_MS`] away are dropped, and read again when they are due.
+const LOOKAHEAD_BYTES_MAX: usize = 64 << 20;
+const LOOKAHEAD_MS: i64 = 60_000;
 /// What opening a block costs, and what an open event takes, besides their contents.
 const BLOCK_COST_BYTES: usize = 2_048;
 const EVENT_COST_BYTES: usize = 64;
@@ -66,7 +70,8 @@ pub struct Selection<'s> {
 }
 
 enum Source {
-    Segment(Segment),
+    /// With the time of the blocks that remain to be read.
+    Segment(Segment, Span),
     /// With its stream's name, and its data if it is part of a segment.
     Block(Block, Arc<str>, Option<Bytes>),
     Events(VecDeque<Event>),
@@ -82,6 +87,8 @@ pub struct Scan<'s> {
     open_bytes: usize,
     /// The work so far.
     pub scanned_bytes: usize,
+    /// The part of it that only reopened what the previous page had open.
+    reopened_bytes: usize,
 }
 
 impl<'s> Scan<'s> {
@@ -96,10 +103,18 @@ impl<'s> Scan<'s> {
         let view = ctx.view(group.id, deadline).await?;
         let (segments, blocks, view) =
             evaluate(&EVALUATOR, &group.scope, move |_| (view.segments(), view.blocks(0, u64::MAX), view)).await?;
-        let mut scan = Scan { ctx, group, view, selection, sources: BTreeMap::new(), open_bytes: 0, scanned_bytes: 0 };
+        let mut scan = Scan {
+            ctx,
+            group,
+            view,
+            selection,
+            sources: BTreeMap::new(),
+            open_bytes: 0,
+            scanned_bytes: 0,
+            reopened_bytes: 0,
+        };
         for segment in segments.map_err(AwsError::internal)? {
-            let key = scan.key_of((segment.first_ms, segment.from), (segment.last_ms, segment.until - 1));
-            scan.sources.extend(key.map(|key| (key, Source::Segment(segment))));
+            scan.add_segment(segment, ctx.segment_spans.get(&segment));
         }
         blocks.map_err(AwsError::internal)?.into_iter().for_each(|block| scan.add_block(block, None));
         Ok(scan)
@@ -111,6 +126,26 @@ impl<'s> Scan<'s> {
         let last = Position { timestamp: last.0, arrival: last.1, index: u32::MAX };
         let overlaps = first < self.selection.until && last >= self.selection.from;
         overlaps.then_some(if self.selection.is_backward { last } else { first })
+    }
+
+    /// Takes the spans that remain to be read, in order.
+    fn add_segment(&mut self, segment: Segment, mut spans: Vec<Span>) {
+        let key_of = |span: &Span| self.key_of((span.first_ms, segment.from), (span.last_ms, segment.until - 1));
+        spans.retain(|span| key_of(span).is_some());
+        let Some((first, last)) = spans.first().zip(spans.last()) else { return };
+        let remaining = Span { first_ms: first.first_ms, last_ms: last.last_ms };
+        if let Some(key) = key_of(&remaining) {
+            self.sources.insert(key, Source::Segment(segment, remaining));
+        }
+    }
+
+    /// Whether the scan soon reaches a span of the segment that it is opening.
+    fn is_near(&self, span: &Span, remaining: Span) -> bool {
+        let Selection { from, until, is_backward, .. } = self.selection;
+        match is_backward {
+            true => span.last_ms >= remaining.last_ms.min(until.timestamp).saturating_sub(LOOKAHEAD_MS),
+            false => span.first_ms <= remaining.first_ms.max(from.timestamp).saturating_add(LOOKAHEAD_MS),
+        }
     }
 
     fn add_block(&mut self, block: Block, data: Option<Bytes>) {
@@ -129,15 +164,26 @@ impl<'s> Scan<'s> {
         }
     }
 
-    async fn open_segment(&mut self, segment: &Segment, deadline: Instant) -> Result<(), AwsError> {
+    async fn open_segment(&mut self, segment: &Segment, remaining: Span, deadline: Instant) -> Result<(), AwsError> {
         let name = blob_name(&self.group.scope.account, segment);
         let blob = self.ctx.blobs.get(&name, deadline).await.map_err(AwsError::unavailable)?;
         // It has just expired, which a retry sees.
         let (_, blob) = blob.ok_or_else(|| AwsError::unavailable(format_args!("the blob {name} is missing")))?;
         self.scanned_bytes += blob.len() + BLOCK_COST_BYTES;
-        for (block, data) in from_stored::<Vec<(Block, Bytes)>>(&blob).map_err(AwsError::internal)? {
-            self.add_block(block, Some(data));
+        let blocks = from_stored::<Vec<(Block, Bytes)>>(&blob).map_err(AwsError::internal)?;
+        let of_blocks = blocks.iter().map(|(block, _)| Span { first_ms: block.first_ms, last_ms: block.last_ms });
+        let all = spans::merge(of_blocks.collect());
+        self.ctx.segment_spans.insert(segment, all.clone());
+        let (due, later): (Vec<Span>, Vec<Span>) = all
+            .into_iter()
+            .filter(|span| remaining.contains(span.first_ms))
+            .partition(|span| self.open_bytes <= LOOKAHEAD_BYTES_MAX || self.is_near(span, remaining));
+        for (block, data) in blocks {
+            if due.iter().any(|span| span.contains(block.first_ms)) {
+                self.add_block(block, Some(data));
+            }
         }
+        self.add_segment(*segment, later);
         Ok(())
     }
 
@@ -172,12 +218,13 @@ impl<'s> Scan<'s> {
         }
     }
 
-    /// Returns None at the end. It also does once it has scanned `bytes_max`, if a scan of the remainder has less to do.
+    /// Returns None at the end. It also does once it has scanned `bytes_max` beyond the sources that overlap its start.
     pub async fn next(&mut self, bytes_max: usize, deadline: Instant) -> Result<Option<Event>, AwsError> {
         let Selection { from, until, is_backward, .. } = self.selection;
         loop {
-            let has_advanced = || self.remainder() != Some(if is_backward { until } else { from });
-            if self.scanned_bytes >= bytes_max && has_advanced() {
+            if self.remainder() == Some(if is_backward { until } else { from }) {
+                self.reopened_bytes = self.scanned_bytes;
+            } else if self.scanned_bytes - self.reopened_bytes >= bytes_max {
                 return Ok(None);
             }
             if self.open_bytes > OPEN_BYTES_MAX {
@@ -188,7 +235,7 @@ impl<'s> Scan<'s> {
             let next = if is_backward { self.sources.pop_last() } else { self.sources.pop_first() };
             match next.map(|(_, source)| source) {
                 None => return Ok(None),
-                Some(Source::Segment(segment)) => self.open_segment(&segment, deadline).await?,
+                Some(Source::Segment(segment, remaining)) => self.open_segment(&segment, remaining, deadline).await?,
                 Some(Source::Block(block, stream, data)) => self.open_block(&block, stream, data, deadline).await?,
                 Some(Source::Events(mut events)) => {
                     let event = if is_backward { events.pop_back() } else { events.pop_front() };
