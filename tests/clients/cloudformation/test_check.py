@@ -146,3 +146,9 @@ def test_other_input_is_refused_with_its_cause(tmp_path, name, content, cause):
     (tmp_path / name).write_bytes(content)
     result = run(tmp_path / name)
     assert result.returncode == 2 and cause in result.stderr, result.stderr
+
+
+def test_a_resource_with_too_many_values_is_refused_before_it_is_parsed(tmp_path):
+    plan = {"format_version": "1.2", "planned_values": {}, "resource_changes": [[0] * 1_000_001]}
+    result = run(save(tmp_path / "plan.json", plan))
+    assert result.returncode == 2 and "more than 1000000 values" in result.stderr, result.stderr

@@ -6,7 +6,8 @@ use crate::record::{FILTERS, GROUP, LogGroup, NO_GROUP, check_name, key};
 use breakwater_aws::{Access, AwsError, Call};
 use breakwater_logs_language::FilterPattern;
 use breakwater_resources::{
-    Budget, Change, Exceeded, Page, ResourceKind, ResourceOperation, ServiceContext, Versioned, evaluate, operation,
+    Budget, Change, Evaluator, Exceeded, Limits, Page, ResourceKind, ResourceOperation, ServiceContext, Versioned,
+    evaluate, operation,
 };
 use breakwater_types::Scope;
 use serde::de::DeserializeOwned;
@@ -18,6 +19,13 @@ use std::sync::Arc;
 const FILTERS_MAX: usize = 100;
 const METRIC_NAME_CHARS_MAX: usize = 255;
 const DIMENSIONS_MAX: usize = 3;
+/// No log event is longer.
+const TEST_MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// The memory of a match and of an extracted value in TestMetricFilter's response, without their text.
+const MATCH_BYTES: usize = 2_048;
+const EXTRACTED_VALUE_BYTES: usize = 256;
+const TEST_EVALUATOR: Evaluator =
+    Evaluator::new("logs.test_filter").with_limits(Limits { steps: 200_000_000, bytes: 32 << 20 });
 
 /// It is stored, and has the members of the API.
 #[derive(Clone, Serialize, Deserialize)]
@@ -237,11 +245,15 @@ impl ResourceOperation for TestMetricFilter {
     }
 
     async fn handle(_: &Arc<Context>, call: &Call, request: TestRequest) -> Result<Value, AwsError> {
+        if request.log_event_messages.iter().any(|message| message.len() > TEST_MESSAGE_BYTES_MAX) {
+            return Err(invalid(format!("A log event message can have at most {TEST_MESSAGE_BYTES_MAX} bytes.")));
+        }
         let pattern = parse_pattern(&call.scope, &request.filter_pattern).await?;
         let test = move |budget: &Budget| {
             let mut matches = Vec::new();
             for (number, message) in (1_u32..).zip(request.log_event_messages) {
                 if let Some(fields) = pattern.extract(&message, budget)? {
+                    budget.reserve(MATCH_BYTES + 2 * message.len() + fields.value_count() * EXTRACTED_VALUE_BYTES)?;
                     matches.push(
                         json!({"eventNumber": number, "eventMessage": message, "extractedValues": fields.values()}),
                     );
@@ -249,6 +261,9 @@ impl ResourceOperation for TestMetricFilter {
             }
             Ok(json!({"matches": matches}))
         };
-        evaluate(&EVALUATOR, &call.scope, test).await?.map_err(too_complex)
+        evaluate(&TEST_EVALUATOR, &call.scope, test).await?.map_err(|exceeded| match exceeded {
+            Exceeded::Bytes => invalid("The matches are too large. Test fewer or shorter messages.".to_owned()),
+            Exceeded::Steps | Exceeded::Interrupted => too_complex(exceeded),
+        })
     }
 }

@@ -1,8 +1,8 @@
 //! The stacks and assets of a cloud assembly, which `cdk synth` writes.
 
-use crate::files;
 use crate::report::Level;
 use crate::templates::TemplateChecker;
+use crate::{files, json};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -50,5 +50,5 @@ pub fn check(checker: &mut TemplateChecker<'_>, folder: &Path) -> Result<()> {
 }
 
 fn read_json(path: &Path) -> Result<Value> {
-    serde_json::from_str(&files::read_text(path)?).with_context(|| format!("{} is not valid JSON", path.display()))
+    json::parse(&files::read_text(path)?).with_context(|| format!("failed to read {} as JSON", path.display()))
 }

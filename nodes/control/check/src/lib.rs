@@ -9,6 +9,7 @@
 
 mod assembly;
 mod files;
+mod json;
 mod report;
 mod requests;
 mod stack_resources;
@@ -20,7 +21,6 @@ use breakwater_aws::coverage::Covered;
 use breakwater_types::{AccountId, Region, Scope};
 use report::Report;
 use requests::Services;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
@@ -63,12 +63,12 @@ fn check(services: &Services, region: &str, path: &Path, parameters: &[OsString]
         return Ok(checker.report);
     }
     let text = files::read_text(path)?;
-    match serde_json::from_str::<Value>(&text) {
-        Ok(plan) if plan.get("format_version").is_some() => {
+    match json::members(&text, ["format_version", "planned_values", "terraform_version", "resource_changes"]) {
+        [Some(_), Some(_), _, changes] => {
             ensure!(parameters.is_empty(), "--parameter applies only to a template");
-            terraform::check(services, &plan)
+            terraform::check(services, changes.unwrap_or_default())
         }
-        Ok(other) if other.get("terraform_version").is_some() => bail!("{}", terraform::NOT_A_PLAN),
+        [Some(_), ..] | [_, _, Some(_), _] => bail!("{}", terraform::NOT_A_PLAN),
         _ => {
             checker.check_file(path, &text, &parameters)?;
             Ok(checker.report)

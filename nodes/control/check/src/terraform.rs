@@ -5,7 +5,7 @@
 
 use crate::report::{Finding, Level, Report};
 use crate::requests::{Services, check_policies};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
 pub const NOT_A_PLAN: &str =
@@ -59,10 +59,11 @@ enum Creation {
     OtherService,
 }
 
-pub fn check(services: &Services, plan: &Value) -> Result<Report> {
-    ensure!(plan.get("planned_values").is_some(), NOT_A_PLAN);
+/// `changes` is the text of the plan's `resource_changes`.
+pub fn check(services: &Services, changes: &str) -> Result<Report> {
     let mut report = Report::default();
-    for resource in plan["resource_changes"].as_array().into_iter().flatten() {
+    for text in crate::json::elements(changes) {
+        let resource = crate::json::parse(text).context("failed to read a resource of the plan")?;
         let kind = resource["type"].as_str().filter(|_| resource["mode"] == "managed");
         // A resource that is to be deleted has no arguments.
         let (Some(kind), Some(arguments)) = (kind, resource["change"]["after"].as_object()) else { continue };

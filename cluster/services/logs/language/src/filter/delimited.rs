@@ -164,6 +164,10 @@ impl Line {
         self.layout.select(selector, self.fields.len()).map(|position| self.fields[position].as_str())
     }
 
+    pub fn field_count(&self) -> usize {
+        self.fields.len()
+    }
+
     pub fn values(&self) -> BTreeMap<String, String> {
         let mut selectors: Vec<String> = (1..=self.fields.len()).map(|number| format!("${number}")).collect();
         for (column, name) in self.layout.names.iter().enumerate().filter(|(_, name)| !name.is_empty()) {

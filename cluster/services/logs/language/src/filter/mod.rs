@@ -113,6 +113,14 @@ impl Fields {
         text.map(str::to_owned)
     }
 
+    /// The number of entries that [`Fields::values`] returns.
+    pub fn value_count(&self) -> usize {
+        match &self.0 {
+            Extracted::Nothing | Extracted::Json(_) => 0,
+            Extracted::Delimited(line) => line.field_count(),
+        }
+    }
+
     /// TestMetricFilter's `extractedValues`, which only space-delimited patterns have.
     pub fn values(&self) -> BTreeMap<String, String> {
         match &self.0 {
