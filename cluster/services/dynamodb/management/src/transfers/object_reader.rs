@@ -3,7 +3,9 @@
 use super::bucket::{Bucket, Object};
 use super::record::Failure;
 use super::worker::Stop;
-use breakwater_dynamodb::import_readers::{Compression, Format, Keys, Row, Rows};
+use breakwater_dynamodb::import_readers::{Compression, Content, Format, Keys, Row, Rows};
+use breakwater_items::size::item_size;
+use breakwater_items::{AttributeValue, Item};
 use breakwater_resources::{Budget, Evaluator, Exceeded, evaluate};
 use breakwater_types::Scope;
 use parking_lot::Mutex;
@@ -16,6 +18,11 @@ const IMPORT: Evaluator = Evaluator::new("dynamodb.import");
 const RANGE_BYTES: u64 = 4 << 20;
 const BATCH_ROWS_MAX: usize = 1_024;
 const BATCH_BYTES: usize = 1 << 20;
+/// Items can be far larger than their text: each item of a CSV file has its own copy of the columns' names.
+const BATCH_MEMORY_BYTES: usize = 8 << 20;
+/// What a value and a map or set take in memory, besides their contents.
+const VALUE_BYTES: usize = 96;
+const TREE_BYTES: usize = 640;
 
 #[derive(Default)]
 struct Fetched {
@@ -102,17 +109,60 @@ impl ObjectReader {
     }
 }
 
+/// Estimates the memory that a value takes in addition to its size as DynamoDB counts it.
+fn overhead(value: &AttributeValue) -> usize {
+    let of_contents = match value {
+        AttributeValue::M(map) => TREE_BYTES + map.values().map(overhead).sum::<usize>(),
+        AttributeValue::L(list) => list.iter().map(overhead).sum(),
+        AttributeValue::SS(set) => TREE_BYTES + set.len() * VALUE_BYTES,
+        AttributeValue::NS(set) => TREE_BYTES + set.len() * VALUE_BYTES,
+        AttributeValue::BS(set) => TREE_BYTES + set.len() * VALUE_BYTES,
+        _ => 0,
+    };
+    VALUE_BYTES + of_contents
+}
+
+fn memory_of(item: &Item) -> usize {
+    item_size(item) + TREE_BYTES + item.values().map(overhead).sum::<usize>()
+}
+
 fn read_batch(rows: &mut Rows, rows_max: usize, budget: &Budget) -> Result<Vec<Row>, Exceeded> {
     let mut batch = Vec::new();
-    let mut bytes = 0;
+    let (mut bytes, mut memory_bytes) = (0, 0);
     for row in rows.take(rows_max) {
         // The readers limit the length of each row.
         budget.reserve(row.bytes)?;
         bytes += row.bytes;
+        if let Content::Item(item) = &row.content {
+            memory_bytes += memory_of(item);
+        }
         batch.push(row);
-        if bytes >= BATCH_BYTES {
+        if bytes >= BATCH_BYTES || memory_bytes >= BATCH_MEMORY_BYTES {
             break;
         }
     }
     Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use breakwater_items::{KeyAttribute, KeySchema, KeyType, TableSchema};
+
+    #[test]
+    fn a_batch_ends_at_the_size_of_its_items_however_short_its_rows_are() {
+        let names = ["a", "b", "c", "d", "e"].map(|letter| letter.repeat(60_000)).join(",");
+        let text = format!("pk,{names}\n{}", "k,1,1,1,1,1\n".repeat(100));
+        let key = KeySchema { hash: KeyAttribute { name: "pk".to_owned(), key_type: KeyType::S }, range: None };
+        let keys = Keys { schema: TableSchema { key, local_indexes: Vec::new() }, global_indexes: Vec::new() };
+        let format = Format::Csv { delimiter: b',', header: None };
+        let mut rows = Rows::new(io::Cursor::new(text), Compression::None, format, Arc::new(keys));
+        let mut count = 0;
+        while count < 100 {
+            let batch = read_batch(&mut rows, BATCH_ROWS_MAX, &Budget::default()).unwrap();
+            let items = batch.iter().filter(|row| matches!(row.content, Content::Item(_))).count();
+            assert!((1..=30).contains(&items), "a batch has {items} items of 300 KB");
+            count += items;
+        }
+    }
 }
