@@ -319,10 +319,12 @@ impl Front {
         relay: &dyn Relay,
         request: RelayedRequest,
         room: Room,
+        parts: &Parts,
         format: Format,
         id: &RequestId,
     ) -> Answer {
-        let answered = relay::send(relay, request, room, self.limits.request_timeout()).await;
+        let wait = relay::operation_wait(parts) + relay::injected_wait(&self.faults.active(self.clock.unix_ms()));
+        let answered = relay::send(relay, request, room, self.limits.request_timeout(), wait).await;
         let unreadable = || AwsError::internal("another front door's answer can't be read");
         match answered.and_then(|answer| answer.into_response().ok_or_else(unreadable)) {
             Ok(response) => Answer::Whole(response),
@@ -415,7 +417,7 @@ impl Front {
         if let Some(relay) = relay {
             let format = answer::format(&parts.headers, body.is_empty(), true).unwrap_or(Format::Xml);
             let request = RelayedRequest::new(parts, sent, source, connection.tls.get());
-            return Ok(self.relay(relay, request, room, format, &request_id).await);
+            return Ok(self.relay(relay, request, room, parts, format, &request_id).await);
         }
         let format = match query {
             // Its model says how to answer.

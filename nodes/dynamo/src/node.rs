@@ -23,7 +23,7 @@ use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_rehearsal::Rehearsals;
-use breakwater_replicas::{Exporter, restore_and_recover, restore_disk_id};
+use breakwater_replicas::{Exporter, detect_rollback, restore_and_recover, restore_disk_id};
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
 use breakwater_topology::api_faults;
@@ -183,6 +183,11 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         registry.register_collector(Box::new(CertificateMetrics(certificate.clone())));
         registry.register_collector(Box::new(GroupMetrics::new(&groups)));
     });
+    // A node that skips its syncs on purpose must get as far as losing data.
+    if breakwater_storage::BROKEN.is_none() {
+        detect_rollback(&common, &member, &groups, &transport).await;
+    }
+    member.watch_damage(&groups);
     restore_and_recover(&common, groups.clone(), pages, |_| Ok(Vec::new())).await?;
     let exporter = Exporter::start(&common, &member, &groups, &transport);
     breakwater_backup_contract::serve(&common.run_dir, move || {
@@ -273,8 +278,10 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         move |body| std::future::ready(replicas.make_stale(&body))
     });
     let data_dir = common.data_dir.clone();
+    let reported = groups.clone();
     pages.set_status(move || {
         let mut status = replicas.status();
+        status["problems"] = reported.problems().into();
         status["raft_id"] = member.raft_id.into();
         status["control_store"] = context.mirror_status();
         status["format"] = active.active().into();
@@ -292,7 +299,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         tracing::warn!("no control node has told of trails yet: until one does, data calls leave no events");
     }
     let data_events = DataEvents::start(trails.clone(), front.data_calls());
-    let relay = Arc::new(ToControlNodes { transport: transport.clone(), nodes: control.clone() });
+    let relay = Arc::new(ToControlNodes::new(transport.clone(), control.clone()));
     let (log, store) = (member.log.clone(), member.store.clone());
     let spool = Spool::start(log, store, transport.clone(), control, spooling, data_events)?;
     let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;

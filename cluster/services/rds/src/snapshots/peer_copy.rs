@@ -3,7 +3,7 @@
 
 use super::{SnapshotRecord, invalid_snapshot_state, new_backup_id, snapshot_ops};
 use crate::admission::admit_snapshot;
-use crate::peers::PeerRequest;
+use crate::peers::{PeerRequest, is_refusal};
 use crate::prelude::*;
 use crate::tasks::deadline;
 use crate::{archive, arns};
@@ -18,6 +18,8 @@ use tokio::task::spawn_blocking;
 /// This leaves part of a call's deadline for the rest of its work.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+/// For this long after a copy was requested, it waits for a source that is unreachable.
+const RETRY_MS_MAX: i64 = 3_600_000;
 
 /// The snapshot comes last, so that it may get fields at its end.
 #[derive(Serialize, Deserialize)]
@@ -146,6 +148,14 @@ impl Context {
     }
 }
 
+/// Turns the error of a call to the source into a refusal once the copy is too old for retries. The copy then fails.
+fn final_if_overdue(error: AwsError, copy_age_ms: i64) -> AwsError {
+    match is_refusal(&error) || copy_age_ms < RETRY_MS_MAX {
+        true => error,
+        false => invalid_snapshot_state(format!("The source is unavailable an hour after the copy began: {error}")),
+    }
+}
+
 /// Fetches and stores the pieces of a copy. `arn` is the source's.
 pub async fn fetch(
     ctx: &Context,
@@ -154,14 +164,16 @@ pub async fn fetch(
     arn: &str,
 ) -> Result<CompleteBackup, TaskError> {
     let owner = backup.owners.first().map(Vec::as_slice).unwrap_or_default();
-    // Deleting the copy is the way to abandon it while its source is unreachable.
-    let is_owned = ctx.read::<SnapshotRecord>(owner).await?.is_some_and(|snapshot| snapshot.backup == backup.id);
-    let (true, Some(Scope { account, .. }), Some((from, _)), Some(source_backup)) =
-        (is_owned, breakwater_resources::vpcs::scope_of(owner), arns::parse(SNAPSHOT, arn), &backup.copy_of)
+    let copy = ctx.read::<SnapshotRecord>(owner).await?.filter(|snapshot| snapshot.backup == backup.id);
+    let requested_ms = copy.map(|copy| copy.created_unix_ms);
+    let (Some(requested_ms), Some(Scope { account, .. }), Some((from, _)), Some(source_backup)) =
+        (requested_ms, breakwater_resources::vpcs::scope_of(owner), arns::parse(SNAPSHOT, arn), &backup.copy_of)
     else {
         return Err(invalid_snapshot_state("the copy was deleted").into());
     };
-    let to = CompleteBackup { pieces: backup_pieces(&backup.id), ..ctx.peer_snapshot(&account, arn).await?.backup };
+    let from_source = |error: AwsError| final_if_overdue(error, ctx.clock.unix_ms() - requested_ms);
+    let source = ctx.peer_snapshot(&account, arn).await.map_err(from_source)?;
+    let to = CompleteBackup { pieces: backup_pieces(&backup.id), ..source.backup };
     let key = match &backup.encryption {
         Some(encryption) => Some(ctx.backup_key(encryption, deadline()).await?),
         None => None,
@@ -172,7 +184,8 @@ pub async fn fetch(
         }
         let (account, arn, name) = (account.clone(), arn.to_owned(), to.piece_name(number));
         let request = PeerRequest::ReadPiece { account, arn, backup: source_backup.clone(), number };
-        let mut piece: Bytes = ctx.call_region(&from.region, request, Instant::now() + PIECE_TIMEOUT).await?;
+        let mut piece: Bytes =
+            ctx.call_region(&from.region, request, Instant::now() + PIECE_TIMEOUT).await.map_err(from_source)?;
         if let Some(key) = key.clone() {
             let bound_name = name.clone();
             let sealed = spawn_blocking(move || key.seal(&bound_name, piece.to_vec())).await;
@@ -181,4 +194,15 @@ pub async fn fetch(
         archive::put(&ctx.blobs, &name, piece).await.map_err(TaskError::other)?;
     }
     Ok(to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_waits_for_an_unreachable_source_for_an_hour() {
+        let fails = |age_ms| is_refusal(&final_if_overdue(AwsError::unavailable("connection refused"), age_ms));
+        assert_eq!([0, RETRY_MS_MAX - 1, RETRY_MS_MAX].map(fails), [false, false, true]);
+    }
 }
