@@ -12,7 +12,6 @@ use crate::pid_file::{running, started, stat};
 use crate::region::{Condition, Driver, create_folder, write_private};
 use crate::{admin_key, pid_file, programs, sandbox};
 use anyhow::{Context, Result, bail};
-use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_types::NodeKind;
 use rustix::process::{Pid, Signal};
 use std::fs;
@@ -158,13 +157,6 @@ impl Processes {
         let holders = holders();
         holders.iter().try_for_each(|pid| send(*pid, Signal::KILL))?;
         killed?;
-        for file in hosts.iter().map(|host| self.run_dir(host).join(CRASH_MARKERS)) {
-            match fs::remove_file(&file) {
-                // Only control nodes have the file.
-                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-                removed => removed.with_context(|| format!("failed to remove {}", file.display()))?,
-            }
-        }
         if !wait_gone(&holders, KILL_TIMEOUT) {
             let names = hosts.iter().filter(|host| self.has_sandbox(host)).map(|host| host.name.as_str());
             bail!("the instances of {} could not be killed", names.collect::<Vec<_>>().join(", "));

@@ -3,6 +3,7 @@
 
 mod commands;
 mod connection;
+mod crashes;
 mod host;
 mod joined;
 mod log_rotation;

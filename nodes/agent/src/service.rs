@@ -1,5 +1,6 @@
 //! The host's service: one process, started, watched, started again.
 
+use crate::crashes::{CrashMarkers, oom_kills};
 use anyhow::{Context, Result};
 use breakwater_node::{Shutdown, Source};
 use parking_lot::Mutex;
@@ -56,6 +57,7 @@ struct State {
 pub struct Service {
     settings: ServiceSettings,
     pid_file: PathBuf,
+    markers: CrashMarkers,
     wanted: watch::Sender<bool>,
     state: Mutex<State>,
     up: Gauge,
@@ -101,6 +103,7 @@ impl Service {
         Service {
             settings,
             pid_file: run_dir.join("node.pid"),
+            markers: CrashMarkers::new(run_dir),
             wanted: watch::Sender::new(true),
             state: Mutex::default(),
             up: Gauge::default(),
@@ -154,6 +157,7 @@ impl Service {
         } else {
             fs::OpenOptions::new().create(true).append(true).open(&path)?
         };
+        self.markers.prepare_start();
         let child = command
             .arg("--config")
             .arg(&self.settings.config)
@@ -207,6 +211,7 @@ impl Service {
                 () = shutdown.asked() => return Ok(()),
             }
             let began = Instant::now();
+            let oom_kills_before = oom_kills();
             let mut child = match self.start() {
                 Ok(child) => child,
                 Err(e) => {
@@ -232,7 +237,9 @@ impl Service {
                     return self.stop(child).await;
                 }
             };
-            let how = exit?.to_string();
+            let status = exit?;
+            self.markers.record_exit(status, oom_kills() > oom_kills_before);
+            let how = status.to_string();
             tracing::error!(service = self.settings.name, how, "ended unexpectedly");
             self.ended(&how);
             self.restarts.inc();

@@ -12,8 +12,8 @@ pub const POLL_PATH: &str = "/faults/poll";
 pub const SLOW_MS_MAX: u64 = 10_000;
 /// The start of a target that names an EC2 instance.
 pub const INSTANCE_PREFIX: &str = "instance:";
-/// The file in a control node's run folder that names the records that it is working on. A kill removes the file, or the
-/// node would blame those records for a crash.
+/// The file in a control node's run folder that names the records that it is working on. Unless the node has crashed,
+/// its agent removes the file before the next start, or the node would blame those records.
 pub const CRASH_MARKERS: &str = "running-tasks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 //! A background task runs its work on each record through [`crate::Pass::process`]. A panic is caught there. A crash of
 //! the whole process, such as a stack overflow or running out of memory, leaves a marker that the restarted node finds.
 //! Both are counted in the control store. After two crashes the record is skipped and reported, until it changes or an
-//! hour has passed; work that completes resets the count.
+//! hour has passed; work that completes resets the count. After a kill from outside, the host's agent removes the markers.
 //!
 //! A watchdog finds work that hangs without yielding. Its thread is lost until it returns, so its record is set aside
 //! at once. A record that keeps a pass waiting until the pass times out is counted like a crash.

@@ -7,7 +7,6 @@ use super::http::PAGE_TIMEOUT;
 use super::{Agent, CALL_TIMEOUT, RETRY_DELAY};
 use crate::service::{send, started};
 use anyhow::{Result, ensure};
-use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_hosts_contract::COMMAND_PATH;
 use breakwater_identity::joined::update_file;
 use breakwater_membership::{Fault, HostRequest, Interruption};
@@ -111,8 +110,6 @@ async fn carry_out(agent: &Agent, fault: &Fault) -> Result<()> {
             while service.pid().is_some() && Instant::now() < deadline {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            // They would count as crashes of the tasks that were running.
-            let _ = fs::remove_file(host.settings.run_dir().join(CRASH_MARKERS));
             breakwater_net::cuts().heal();
         }
         Fault::KillNode => service.pid().into_iter().for_each(|pid| send(pid, Signal::KILL)),

@@ -138,18 +138,44 @@ def test_a_stream_that_is_enabled_while_slow_disks_erase_a_large_table_has_every
 
 
 @pytest.mark.slow
-def test_a_killed_host_does_not_blame_the_record_that_it_was_working_on(region):
+@pytest.mark.parametrize("kill", ["kill", "kill-node"])
+def test_a_killed_host_does_not_blame_the_record_that_it_was_working_on(region, kill):
     """After two such crashes, the stack would be set aside for an hour."""
+    stack = f"interrupted-{kill}"
     stacks, leader = region.patient_client("cloudformation", 5), region.meta_leader()
     region.arm("task.stack=delay:3000@1")
-    stacks.create_stack(StackName="interrupted", TemplateBody=json.dumps({"Resources": {"Topic": {"Type": "AWS::SNS::Topic"}}}))
-    wait_for("the work has begun", lambda: b"/interrupted" in (region.folder(leader) / "run/running-tasks").read_bytes())
-    region.chaos("kill", leader)
-    region.chaos("start", leader)
+    stacks.create_stack(StackName=stack, TemplateBody=json.dumps({"Resources": {"Topic": {"Type": "AWS::SNS::Topic"}}}))
+    wait_for("the work has begun", lambda: f"/{stack}".encode() in (region.folder(leader) / "run/running-tasks").read_bytes())
+    region.chaos(kill, leader)
+    if kill == "kill":
+        region.chaos("start", leader)
     region.wait_whole()
     region.arm("")
-    stacks.get_waiter("stack_create_complete").wait(StackName="interrupted", WaiterConfig={"Delay": 1, "MaxAttempts": 120})
+    stacks.get_waiter("stack_create_complete").wait(StackName=stack, WaiterConfig={"Delay": 1, "MaxAttempts": 120})
     assert "crashed or timed out on this record" not in (region.folder(leader) / "log/control-node.log").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scope", ["host", "region"])
+def test_a_planned_stop_delivers_the_buffered_access_log(region, scope):
+    host, source, target = CONTROL_NODES[0], f"source-{scope}", f"target-{scope}"
+    s3 = region.client("s3", region.control_endpoint(host))
+    for bucket in (source, target):
+        s3.create_bucket(Bucket=bucket)
+    statement = {"Effect": "Allow", "Principal": {"Service": "logging.s3.amazonaws.com"}, "Action": "s3:PutObject",
+                 "Resource": f"arn:aws:s3:::{target}/*"}
+    s3.put_bucket_policy(Bucket=target, Policy=json.dumps({"Statement": [statement]}))
+    s3.put_bucket_logging(Bucket=source, BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": target, "TargetPrefix": ""}})
+    request_id = s3.list_objects_v2(Bucket=source)["ResponseMetadata"]["RequestId"]
+    if scope == "host":
+        region.chaos("stop", host)
+    else:
+        region.down()
+    region.up()
+    region.wait_whole()
+    s3 = region.patient_client("s3", 5)
+    keys = [one["Key"] for one in s3.list_objects_v2(Bucket=target).get("Contents", [])]
+    assert any(request_id.encode() in s3.get_object(Bucket=target, Key=key)["Body"].read() for key in keys)
 
 
 @pytest.mark.parametrize("round_trip_ms", [260, pytest.param(1000, marks=pytest.mark.long)])
