@@ -9,6 +9,7 @@
 //! | evaluate or expand users' input | [`evaluate`], [`Evaluator`], [`Budget`] |
 //! | call another service | [`Clients`], [`Client`]; [`queues`] as a service principal |
 //! | invoke a function; publish an event | [`functions`]; [`bus_events`] |
+//! | deliver what a transaction has queued | [`Delivery`], [`Outbox`]; [`Drops`] |
 //! | queue work durably | [`internal_queues`] |
 //! | store what grows with users' load | [`service_group`] |
 //! | take part in the reset or deletion of an account | [`account_cleanup`] |
@@ -23,9 +24,11 @@ mod client;
 mod context;
 pub mod crash_guard;
 mod direct;
+mod drops;
 mod evaluate;
 mod events;
 pub mod flows;
+mod flushes;
 pub mod functions;
 pub mod internal_queues;
 mod list;
@@ -54,8 +57,10 @@ pub use client::{
 };
 pub use context::{Location, ServiceContext};
 pub use direct::DirectReads;
+pub use drops::Drops;
 pub use evaluate::evaluate;
 pub use events::{EventRecord, ExpireEvents, Period, event};
+pub use flushes::Flushes;
 pub use list::{ListQuery, list};
 pub use operation::names::{Action, Names};
 pub use operation::tagging::{AddTags, ListTags, RemoveTags};
@@ -70,6 +75,9 @@ pub use sorted_listings::{Cursor, SortedListings, SortedQuery};
 pub use store::{Change, Store, Versioned, put};
 pub use stored_caller::StoredCaller;
 pub use tags::{Tag, Tags, is_system_tag, list_or_map, request_tags, resource_tags, system_tags, tagging, user_tags};
-pub use task::{Expire, Expiring, Leadership, Pass, RecordScan, Task, TaskError, TaskMetrics, TaskStatus, Tasks};
+pub use task::{
+    Delivered, Delivery, Envelope, Expire, Expiring, Leadership, Outbox, Pass, RecordScan, Task, TaskError,
+    TaskMetrics, TaskStatus, Tasks,
+};
 pub use window::{name_with_time, window_began};
 pub use wire::{Blob, seconds};

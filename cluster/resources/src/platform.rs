@@ -4,7 +4,9 @@ use crate::account_cleanup::AccountCleanup;
 use crate::bus_events::BusEvents;
 use crate::client::{Clients, Gateway};
 use crate::direct::DirectReads;
+use crate::drops::Drops;
 use crate::flows::Flows;
+use crate::flushes::Flushes;
 use crate::functions::Functions;
 use crate::internal_queues::InternalQueues;
 use crate::queues::Queues;
@@ -49,11 +51,14 @@ pub struct Platform {
     pub internal_queues: Arc<InternalQueues>,
     pub functions: Arc<Functions>,
     pub events: Arc<BusEvents>,
+    pub drops: Arc<Drops>,
     /// A mirror of the injected API faults.
     pub api_faults: Arc<Mirror>,
     /// The switches of rehearsal mode, and the delays that it has drawn.
     pub rehearsals: Arc<Rehearsals>,
     pub delays: Arc<DelayLog>,
+    /// What the node writes out before it stops.
+    pub flushes: Arc<Flushes>,
     pub mounts: Mutex<Mounts>,
     pub account_cleanups: Mutex<Vec<Arc<dyn AccountCleanup>>>,
 }

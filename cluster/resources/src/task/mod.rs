@@ -4,11 +4,13 @@
 //! failure, recovery from a panic, fresh state for each term, `/status` and metrics.
 
 mod expiry;
+mod outbox;
 mod pass;
 mod rest;
 mod status;
 
 pub use expiry::{Expire, Expiring};
+pub use outbox::{Delivered, Delivery, Envelope, Outbox};
 pub use pass::{Pass, RecordScan};
 pub use status::{TaskMetrics, TaskStatus};
 

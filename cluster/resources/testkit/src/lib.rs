@@ -86,9 +86,11 @@ impl TestNode {
             internal_queues: Arc::default(),
             functions: Arc::default(),
             events: Arc::default(),
+            drops: Arc::default(),
             api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
             delays: DelayLog::start(store.meta.clone(), rehearsals.clone()),
             rehearsals,
+            flushes: Arc::default(),
             mounts: Mutex::default(),
             account_cleanups: Mutex::default(),
         };

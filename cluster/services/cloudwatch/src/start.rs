@@ -6,7 +6,7 @@ use crate::tasks::{EvaluateAlarms, ExpireHistory, InvokeFunctions};
 use crate::{Context, PlanInstanceAction, SERVICE};
 use breakwater_metrics::{Batcher, MetricSender};
 use breakwater_metrics_store::MetricsService;
-use breakwater_resources::Platform;
+use breakwater_resources::{Outbox, Platform};
 use breakwater_types::NodeName;
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ pub fn start(
     });
     platform.tasks.spawn(EvaluateAlarms(context.clone()));
     platform.tasks.spawn(ExpireHistory(context.clone()));
-    platform.tasks.spawn(InvokeFunctions { ctx: context.clone(), functions: platform.functions.clone() });
+    let actions = InvokeFunctions { ctx: context.clone(), functions: platform.functions.clone() };
+    platform.tasks.spawn(Outbox::new(platform, context.function_actions.clone(), actions));
     platform.mount(&SERVICE, &context);
     context
 }

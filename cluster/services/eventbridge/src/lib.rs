@@ -29,7 +29,7 @@ pub use resource_types::DESCRIPTION;
 use breakwater_aws::{Protocol, Service, entry};
 use breakwater_event_targets::timers::FireTimers;
 use breakwater_resources::internal_queues::Channel;
-use breakwater_resources::{AddTags, ListTags, Platform, RemoveTags, resource_entry};
+use breakwater_resources::{AddTags, ListTags, Outbox, Platform, RemoveTags, resource_entry};
 use context::API;
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ const SERVICE: Service<Context> = Service {
 
 pub fn start(platform: &Platform, parts: Parts) -> Arc<Context> {
     let context = Arc::new(Context::start(platform, parts));
-    platform.tasks.spawn(tasks::DrainOutbox(context.clone()));
+    platform.tasks.spawn(Outbox::new(platform, context.mirror.clone(), tasks::DrainOutbox(context.clone())));
     platform.tasks.spawn(tasks::ForwardApiCalls(context.clone()));
     platform.tasks.spawn(FireTimers::<record::Rule>::new(platform, context.mirror.clone()));
     platform.internal_queues.consume(Channel::Events, Arc::new(routing::Matcher(context.clone())));

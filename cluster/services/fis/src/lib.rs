@@ -33,8 +33,8 @@ use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_faults_contract::hosts::FaultController;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{
-    AddTags, Api, Client, ListTags, Paging, Platform, RemoveTags, ResourceKind, RoleRequest, ServiceContext, Tagging,
-    count_operations, join_operations, resource_entry,
+    AddTags, Api, Client, ListTags, Outbox, Paging, Platform, RemoveTags, ResourceKind, RoleRequest, ServiceContext,
+    Tagging, count_operations, join_operations, resource_entry,
 };
 use breakwater_types::{AccountId, Scope, formats};
 use futures::future::BoxFuture;
@@ -183,7 +183,8 @@ pub fn start(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
     let ctx = Arc::new(Context { platform: platform.clone(), parts, accounts });
     platform.tasks.spawn(tasks::RunExperiments(ctx.clone()));
     platform.tasks.spawn(tasks::ExpireExperiments::new(platform.clock.clone()));
-    platform.tasks.spawn(tasks::DeliverLogs { ctx: ctx.clone(), outbox: platform.mirror(logging::OUTBOX.as_bytes()) });
+    let logs = platform.mirror(logging::OUTBOX.as_bytes());
+    platform.tasks.spawn(Outbox::new(platform, logs, tasks::DeliverLogs(ctx.clone())));
     platform.mount(&SERVICE, &ctx);
     ctx
 }

@@ -207,9 +207,10 @@ async fn log_records_wait_for_an_outage_that_the_experiment_does_not_wait_for() 
 
     gateway.take_calls();
     let outbox = fixture.node.platform.mirror(crate::logging::OUTBOX.as_bytes());
-    let task = DeliverLogs { ctx: fixture.ctx.clone(), outbox };
+    let task =
+        breakwater_resources::Outbox::new(&fixture.node.platform, outbox.clone(), DeliverLogs(fixture.ctx.clone()));
     for _ in 0..5 {
-        fixture.node.sync(&task.outbox).await.unwrap();
+        fixture.node.sync(&outbox).await.unwrap();
         // The first pass fails.
         let _ = fixture.node.run_once(&task).await;
     }

@@ -139,12 +139,8 @@ pub async fn notification_ops(
             subject: "RDS Notification Message".to_owned(),
             text: text.to_string(),
         };
-        match notice.ops(&ctx.sns, deadline).await? {
-            Ok(publish) => ops.extend(publish),
-            Err(error) => {
-                tracing::warn!(subscription = subscription.name, error, "failed to publish event, dropping it")
-            }
-        }
+        // SNS counts a message that its topic rejects as dropped.
+        ops.extend(notice.ops(&ctx.sns, deadline).await?.unwrap_or_default());
     }
     Ok(ops)
 }
@@ -169,8 +165,10 @@ impl Context {
             subject: String::new(),
             text: String::new(),
         };
-        let ops = notice.ops(&self.sns, call.deadline).await.map_err(AwsError::unavailable)?;
-        ops.map(drop).map_err(|error| not_found("SNSTopicArnNotFound", format!("{topic}: {error}")))
+        let publisher = notice.publisher(&self.sns, None, call.deadline).await.map_err(AwsError::unavailable)?;
+        publisher
+            .map(drop)
+            .map_err(|rejection| not_found("SNSTopicArnNotFound", format!("{topic}: {}", rejection.reason)))
     }
 }
 

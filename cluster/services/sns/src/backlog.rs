@@ -22,8 +22,8 @@ struct Usage {
 }
 
 impl Usage {
-    fn is_below(self, limit: Usage) -> bool {
-        self.deliveries < limit.deliveries && self.bytes < limit.bytes
+    fn is_below(self, limit: Usage, factor: usize) -> bool {
+        self.deliveries < factor * limit.deliveries && self.bytes < factor * limit.bytes
     }
 }
 
@@ -60,6 +60,15 @@ fn count(pending: &Mirror) -> Counts {
 
 impl Backlog {
     pub fn has_capacity(&self, pending: &Mirror, account: &AccountId) -> bool {
+        self.is_below(pending, account, 1)
+    }
+
+    /// A service that publishes in the transaction of its own change can't retry later, so it may use twice the limits.
+    pub fn has_reserve(&self, pending: &Mirror, account: &AccountId) -> bool {
+        self.is_below(pending, account, 2)
+    }
+
+    fn is_below(&self, pending: &Mirror, account: &AccountId, factor: usize) -> bool {
         if pending.count_prefix(DELIVERIES) < COUNTED_DELIVERIES_MIN {
             return true;
         }
@@ -69,7 +78,7 @@ impl Backlog {
         }
         counts.as_ref().is_none_or(|(_, counts)| {
             let own = counts.accounts.get(account.as_str()).copied().unwrap_or_default();
-            counts.region.is_below(REGION_MAX) && own.is_below(ACCOUNT_MAX)
+            counts.region.is_below(REGION_MAX, factor) && own.is_below(ACCOUNT_MAX, factor)
         })
     }
 }

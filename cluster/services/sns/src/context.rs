@@ -43,6 +43,7 @@ pub struct Context {
     /// Admits one publisher for each FIFO topic at a time on this node, because their transactions would conflict.
     pub fifo_publishers: KeyedLimit,
     pub backlog: Backlog,
+    pub drops: Arc<breakwater_resources::Drops>,
     /// It is set shortly after the node has started.
     pub signer: OnceLock<Signer>,
     pub keys: ServiceKeys,

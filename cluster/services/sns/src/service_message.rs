@@ -176,10 +176,12 @@ impl ServiceMessage<'_> {
         role: Option<(&dyn Authorizer, &Call)>,
         deadline: Instant,
     ) -> Result<Result<Vec<Op>, String>, MetaError> {
-        Ok(match self.publisher(ctx, role, deadline).await? {
+        let ops = match self.admit(ctx, role, true, deadline).await? {
             Ok(publisher) => publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms(), None).await,
             Err(rejection) => Err(rejection.reason),
-        })
+        };
+        let service = self.source_arn.split(':').nth(2).unwrap_or_default();
+        Ok(ops.inspect_err(|reason| ctx.drops.record(&self.scope.account, service, self.topic_arn, 1, reason)))
     }
 
     /// Checks that the topic accepts messages from this source. The subject and the text don't matter.
@@ -188,6 +190,16 @@ impl ServiceMessage<'_> {
         &self,
         ctx: &Context,
         role: Option<(&dyn Authorizer, &Call)>,
+        deadline: Instant,
+    ) -> Result<Result<Publisher, Rejection>, MetaError> {
+        self.admit(ctx, role, false, deadline).await
+    }
+
+    async fn admit(
+        &self,
+        ctx: &Context,
+        role: Option<(&dyn Authorizer, &Call)>,
+        uses_reserve: bool,
         deadline: Instant,
     ) -> Result<Result<Publisher, Rejection>, MetaError> {
         let Some((scope, name)) = self.topic() else { return Ok(Err(Rejection::permanent("Topic ARN is invalid"))) };
@@ -206,7 +218,9 @@ impl ServiceMessage<'_> {
                 format!("{} is not authorized to perform: SNS:Publish on resource: {}", self.service, self.topic_arn);
             return Ok(Err(Rejection::permanent(reason)));
         }
-        if let Err(full) = ctx.check_backlog(&scope.account) {
+        if let Err(full) = ctx.check_backlog(&scope.account)
+            && !(uses_reserve && ctx.backlog.has_reserve(&ctx.pending, &scope.account))
+        {
             return Ok(Err(Rejection { reason: full.message.into_owned(), is_temporary: true }));
         }
         let key = match self.key(ctx, &scope, &topic, deadline).await?.map_err(from_kms) {

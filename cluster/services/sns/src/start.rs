@@ -40,6 +40,7 @@ pub fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Result
         rehearsals: platform.rehearsals.clone(),
         fifo_publishers: KeyedLimit::new(1),
         backlog: Default::default(),
+        drops: platform.drops.clone(),
         signer: Default::default(),
         data_keys: DataKeyCache::new(keys.clone()),
         keys,

@@ -19,6 +19,7 @@ use breakwater_control_hosts::FaultGate;
 use breakwater_dynamodb as dynamodb;
 use breakwater_faults_contract::hosts::CRASH_MARKERS;
 use breakwater_meta::Mirror;
+use breakwater_metrics::{MetricSender, publish};
 use breakwater_rehearsal::Rehearsals;
 use breakwater_resources::{Leadership, Platform, Tasks, crash_guard};
 use breakwater_types::{Scope, SharedClock};
@@ -92,14 +93,18 @@ impl Base {
             internal_queues: Arc::default(),
             functions: Arc::default(),
             events: Arc::default(),
+            drops: Arc::default(),
             api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
             delays: identities.iam.delays.clone(),
             rehearsals,
             direct_reads: Arc::default(),
             flows: Default::default(),
+            flushes: Arc::default(),
             mounts: Default::default(),
             account_cleanups: Default::default(),
         });
+        let sender = MetricSender::new(transport.clone(), settings.control_nodes());
+        publish(sender, clock.clone(), platform.drops.metrics.clone());
         Ok(Base { meta_group: stores.meta_group.clone(), platform, tables, spool, gateway, controller })
     }
 }

@@ -247,8 +247,7 @@ impl Calls<'_> {
                 message.send(&role).await
             };
             if let Some(error) = refusal(publish.await)? {
-                let topic = &message.topic_arn;
-                tracing::warn!(group = group.name, topic, %error, "failed to publish message, dropping it");
+                self.ctx.platform.drops.record(&group.scope.account, "autoscaling", &message.topic_arn, 1, &error);
             }
             self.ctx
                 .edit_group(group, |group, _| group.outbox.retain(|queued| queued.number != message.number))

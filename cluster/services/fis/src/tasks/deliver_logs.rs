@@ -1,57 +1,30 @@
 //! Moves experiments' log records from the control store to their log groups, in order and at least once.
 
+use crate::Context;
 use crate::experiment::{EXPERIMENT, Experiment};
 use crate::logging::{OUTBOX, PendingRecords, stream_name};
-use crate::{Context, is_transient};
 use breakwater_aws::AwsError;
 use breakwater_log_delivery::{LogEvent, LogStream};
-use breakwater_meta::Mirror;
-use breakwater_resources::{Pass, Task, TaskError};
+use breakwater_resources::{Delivered, Delivery, Envelope, Versioned};
 use std::sync::Arc;
-use std::time::Duration;
 
-const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Longer than an experiment, whose own fault may make CloudWatch Logs fail.
-const RETRY_MS_MAX: i64 = 24 * 3_600_000;
+pub struct DeliverLogs(pub Arc<Context>);
 
-pub struct DeliverLogs {
-    pub ctx: Arc<Context>,
-    pub outbox: Arc<Mirror>,
-}
+impl Delivery for DeliverLogs {
+    const TASK: &'static str = "fis.deliver_logs";
+    const FAULT_POINT: &'static str = "task.experiment";
+    const SERVICE: &'static str = "fis";
+    const PREFIX: &'static [u8] = OUTBOX.as_bytes();
+    type Record = PendingRecords;
 
-impl Task for DeliverLogs {
-    const NAME: &'static str = "fis.deliver_logs";
-    const INTERVAL: Duration = Duration::from_secs(3_600);
-    const FIRST_DELAY: Duration = Duration::ZERO;
-    type State = ();
-
-    fn wakes_on(&self) -> Option<&Mirror> {
-        Some(&self.outbox)
+    fn envelope(&self, Versioned { record, .. }: &Versioned<PendingRecords>) -> Option<Envelope> {
+        let account = record.scope.account.clone();
+        Some(Envelope { account, lane: record.experiment_id.clone(), created_unix_ms: record.unix_ms })
     }
 
-    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let mut oldest = pass.decode_all::<PendingRecords>(&self.outbox.scan_prefix(OUTBOX.as_bytes()));
-        oldest.dedup_by(|a, b| a.record.experiment_id == b.record.experiment_id);
-        for pending in oldest {
-            pass.process("task.experiment", pending.id(), deliver(&self.ctx, pending.key.clone())).await;
-            pass.run_again_in(RETRY_DELAY);
-        }
-        Ok(())
+    async fn deliver(&self, batch: &[Versioned<PendingRecords>]) -> Result<Delivered, AwsError> {
+        put(&self.0, &batch[0].record).await.map(|()| Delivered::first(1))
     }
-}
-
-async fn deliver(ctx: &Context, key: Vec<u8>) -> Result<(), TaskError> {
-    // The mirror may still have records that were delivered.
-    let Some(stored) = ctx.read::<PendingRecords>(key).await? else { return Ok(()) };
-    let pending = &stored.record;
-    match put(ctx, pending).await {
-        Ok(()) => {}
-        Err(error) if is_transient(&error) && ctx.now_ms() < pending.unix_ms + RETRY_MS_MAX => return Err(error.into()),
-        Err(error) => {
-            tracing::warn!(experiment = pending.experiment_id, %error, "failed to deliver log records, dropping them")
-        }
-    }
-    Ok(ctx.write(Vec::new(), vec![stored.delete()]).await?)
 }
 
 async fn put(ctx: &Context, pending: &PendingRecords) -> Result<(), AwsError> {

@@ -241,7 +241,7 @@ impl Scanner {
         if let Some((node, pages)) = for_events.filter(|_| revision > 0)
             && let Err(error) = bus_events::publish(ctx, node, &pages, is_initial_scan).await
         {
-            tracing::warn!(node = job.id, %error, "failed to send findings to EventBridge, dropping their events");
+            ctx.platform.drops.record(&job.account, "inspector2", "events", 1, &error);
         }
         Ok(())
     }

@@ -37,8 +37,8 @@ const BATCH_BYTES: usize = 1 << 20;
 const EVENT_BYTES: usize = 100;
 /// The limit of an asynchronous call.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// How long after their arrival events wait for Lambda. They can't be packed meanwhile.
-const RETRY_MS_MAX: i64 = 3_600_000;
+/// How long after their arrival events wait for Lambda, as at AWS. They can't be packed meanwhile.
+const RETRY_MS_MAX: i64 = 24 * 3_600_000;
 const ACCOUNT_CONCURRENCY_MAX: usize = 4;
 
 /// The new events of one stream. There is at least one.

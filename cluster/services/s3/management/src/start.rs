@@ -12,9 +12,11 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Cont
     let context = Arc::new(Context::new(platform, keys, sns, service().operations));
     platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
-    platform.tasks.spawn(PublishEvents(context.clone()));
+    platform.tasks.spawn(PublishEvents::task(platform, &context));
     platform.tasks.spawn(AdvanceRestores(context.clone()));
-    platform.tasks.spawn(DeliverAccessLogs(context.clone()));
+    let access_logs = DeliverAccessLogs::new(context.clone());
+    platform.tasks.spawn(access_logs.clone());
+    platform.flushes.add(move || Box::pin(access_logs.clone().flush()));
     platform.tasks.spawn(ReplicateObjects::new(context.clone()));
     platform.clean_accounts_with(crate::account_cleanup::S3Cleanup);
     platform.mount(service(), &context);

@@ -56,7 +56,7 @@ impl State {
 
 pub fn start(ctx: &Arc<Context>) {
     ctx.platform.tasks.spawn(dispatch::DispatchCommands(ctx.clone()));
-    ctx.platform.tasks.spawn(notifications::PublishNotifications(ctx.clone()));
+    ctx.platform.tasks.spawn(notifications::PublishNotifications::task(ctx));
     ctx.platform.tasks.spawn(expire::ExpireCommands(ctx.clone()));
 }
 

@@ -5,16 +5,9 @@ use super::events;
 use super::records::{self, Command, Event, NOTIFICATIONS};
 use super::status::Status;
 use crate::prelude::*;
-use breakwater_meta::{Mirror, Op};
-use breakwater_resources::{Client, Pass, RoleRequest, Task, TaskError, Versioned};
+use breakwater_meta::Op;
+use breakwater_resources::{Client, Delivered, Delivery, Envelope, Outbox, RoleRequest, Versioned};
 use breakwater_types::AccountId;
-use futures::StreamExt;
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-const CONCURRENCY_MAX: usize = 8;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RETRY_MS_MAX: i64 = 3_600_000;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -82,7 +75,7 @@ pub async fn validate(
 }
 
 #[derive(Serialize, Deserialize)]
-struct Notification {
+pub struct Notification {
     account: AccountId,
     role_arn: String,
     topic_arn: String,
@@ -136,58 +129,39 @@ pub fn of_invocation(ctx: &Context, command: &Command, event: &Event) -> Result<
     Ok(ops)
 }
 
-pub struct PublishNotifications(pub Arc<Context>);
+pub struct PublishNotifications(Arc<Context>);
 
 impl PublishNotifications {
-    async fn publish(&self, stored: &Versioned<Notification>) -> Result<(), TaskError> {
-        let (ctx, notification) = (&*self.0, &stored.record);
-        let scope = ctx.scope(&notification.account);
+    pub fn task(ctx: &Arc<Context>) -> Outbox<PublishNotifications> {
+        Outbox::new(&ctx.platform, ctx.commands.running.clone(), PublishNotifications(ctx.clone()))
+    }
+}
+
+impl Delivery for PublishNotifications {
+    const TASK: &'static str = "ssm.publish_command_notifications";
+    const FAULT_POINT: &'static str = "task.command_notification";
+    const SERVICE: &'static str = "ssm";
+    const PREFIX: &'static [u8] = NOTIFICATIONS.as_bytes();
+    const SORTS_BY_REVISION: bool = true;
+    type Record = Notification;
+
+    fn envelope(&self, Versioned { record, .. }: &Versioned<Notification>) -> Option<Envelope> {
+        Some(Envelope {
+            account: record.account.clone(),
+            lane: record.topic_arn.clone(),
+            created_unix_ms: record.unix_ms,
+        })
+    }
+
+    async fn deliver(&self, batch: &[Versioned<Notification>]) -> Result<Delivered, AwsError> {
+        let notification = &batch[0].record;
+        let scope = self.0.scope(&notification.account);
         let input = json!({
             "TopicArn": notification.topic_arn,
             "Subject": format!("EC2 Run Command Notification {}", scope.region),
             "Message": notification.message,
         });
-        let published =
-            async { assume(ctx, &scope, &notification.role_arn).await?.call::<Value>("sns", "Publish", input).await };
-        if let Err(error) = published.await {
-            let is_transient = error.status >= 500 || error.code.contains("Throttl");
-            if is_transient && ctx.clock.unix_ms() - notification.unix_ms < RETRY_MS_MAX {
-                return Err(error.into());
-            }
-            tracing::warn!(topic = notification.topic_arn, %error, "failed to publish command notification, dropping it");
-        }
-        if let Some(revision) = super::store::write(ctx, Vec::new(), vec![stored.delete()]).await? {
-            // Otherwise the next pass could find it in the mirror, and publish it again.
-            ctx.commands.running.wait_for(revision, super::store::deadline()).await;
-        }
-        Ok(())
-    }
-}
-
-impl Task for PublishNotifications {
-    const NAME: &'static str = "ssm.publish_command_notifications";
-    const INTERVAL: Duration = Duration::from_secs(60);
-    const FIRST_DELAY: Duration = Duration::ZERO;
-    type State = ();
-
-    fn wakes_on(&self) -> Option<&Mirror> {
-        Some(&self.0.commands.running)
-    }
-
-    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let mut by_topic: BTreeMap<String, Vec<Versioned<Notification>>> = BTreeMap::new();
-        for stored in pass.decode_all::<Notification>(&self.0.commands.running.scan_prefix(NOTIFICATIONS.as_bytes())) {
-            by_topic.entry(stored.record.topic_arn.clone()).or_default().push(stored);
-        }
-        let publish_in_order = |mut queue: Vec<Versioned<Notification>>| async move {
-            queue.sort_by_key(|stored| stored.revision);
-            for stored in &queue {
-                if !pass.process("task.command_notification", stored.id(), self.publish(stored)).await {
-                    pass.run_again_in(RETRY_DELAY);
-                }
-            }
-        };
-        futures::stream::iter(by_topic.into_values()).for_each_concurrent(CONCURRENCY_MAX, publish_in_order).await;
-        Ok(())
+        assume(&self.0, &scope, &notification.role_arn).await?.call::<Value>("sns", "Publish", input).await?;
+        Ok(Delivered::first(1))
     }
 }

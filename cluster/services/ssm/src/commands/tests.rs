@@ -283,7 +283,7 @@ async fn a_notification_is_retried_until_it_is_published() {
     region.node.gateway.respond("Publish", Err(AwsError::unavailable("down")));
     region.node.gateway.respond("Publish", Ok(json!({})));
     for _ in 0..3 {
-        region.node.run_once(&PublishNotifications(region.ctx.clone())).await.unwrap();
+        region.node.run_once(&PublishNotifications::task(&region.ctx)).await.unwrap();
     }
     let calls = region.node.gateway.take_calls();
     let message: Value = serde_json::from_str(calls[1].input["Message"].as_str().unwrap()).unwrap();
