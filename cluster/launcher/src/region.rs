@@ -23,6 +23,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How hosts are run: as processes or as containers.
 pub trait Driver: Send + Sync {
@@ -363,10 +366,23 @@ impl Region {
         tell("stopping");
         // Instances may need the region's services while they shut down.
         instances::shut_down(self)?;
+        self.flush_logs()?;
         // While the control store works, a cache's primary that stops just before its standby would fail over to it.
         let (caches, others): (Vec<_>, Vec<_>) = self.hosts.iter().partition(|host| host.kind == NodeKind::Cache);
         let stopped = self.each(&others, |host| self.driver.power_off(host));
         self.each(&caches, |host| self.driver.power_off(host)).and(stopped)
+    }
+
+    /// Has nodes deliver their buffered logs while the control nodes still have a quorum.
+    fn flush_logs(&self) -> Result<()> {
+        let is_running = |host: &Host| !self.driver.is_down(host) && self.driver.condition(host).is_none();
+        let buffering = self.hosts.iter().filter(|host| matches!(host.kind, NodeKind::Control | NodeKind::Compute));
+        let hosts: Vec<&Host> = buffering.filter(|host| is_running(host)).collect();
+        self.each(&hosts, |host| {
+            // A node that is starting, or is of an earlier release, doesn't have the action.
+            let _ = self.post_action(host, "/logs/flush", "{}", FLUSH_TIMEOUT);
+            Ok(())
+        })
     }
 
     /// Does something with several hosts at once; the first failure is the answer.

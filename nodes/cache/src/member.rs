@@ -205,6 +205,7 @@ impl Member {
         self.without_power_since = None;
         if self.server.is_some() && member.restarts != self.restarts {
             tracing::info!(cache = self.key.0, member = self.key.1, "restarting server on request");
+            crate::logs::save_slow_log(&self.host, &self.key).await;
             self.kill().await;
         }
         self.restarts = member.restarts;
@@ -345,6 +346,7 @@ impl Member {
 
     /// Shuts the member down gracefully when this node stops. The data survives on another member, or on disk.
     async fn stop(&mut self) {
+        crate::logs::save_slow_log(&self.host, &self.key).await;
         self.flush_relay();
         let generation = match &self.role {
             Role::Unassigned => return self.kill().await,

@@ -1,5 +1,6 @@
 //! What the parts of a compute-node share.
 
+use crate::flushes::Flushes;
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
 use crate::{agent, balancers, images, instances, metadata, network, packages, volumes};
@@ -104,6 +105,7 @@ pub struct Host {
     pub rehearsals: Arc<Rehearsals>,
     /// Values for CloudWatch.
     pub metrics: Arc<Minute>,
+    pub flushes: Arc<Flushes>,
     /// By id. Only [`instances`] changes it, and fills it before the other parts start.
     pub running: watch::Sender<BTreeMap<String, RunningInstance>>,
     pub instances: instances::State,

@@ -10,6 +10,7 @@
 
 mod agent;
 mod balancers;
+mod flushes;
 mod functions;
 mod host;
 mod images;

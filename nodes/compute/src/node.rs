@@ -1,10 +1,12 @@
 //! Starts a compute-node and its parts. Instances keep running when it stops.
 
+use crate::flushes::{Flushes, LogSource};
 use crate::host::{CALL_TIMEOUT, Control, Host};
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
 use crate::{agent, balancers, functions, images, instances, network, requirements, sessions, snapshots, volumes};
 use anyhow::{Context, Result, bail};
+use breakwater_balancer_contract::access_logs::FLUSH_GROUP;
 use breakwater_balancer_contract::targets::HEALTH_GROUP;
 use breakwater_balancer_contract::traffic::TRAFFIC_GROUP;
 use breakwater_bootstrap::JoiningNode;
@@ -43,15 +45,27 @@ pub async fn run(settings: Settings, sandbox: Result<Sandbox>, shutdown: Shutdow
     pages.serve_admin(&common.run_dir.join("compute-node.sock")).context("admin socket")?;
     let (stop, stopping) = watch::channel(false);
     let functions = OnceLock::<Arc<functions::Functions>>::new();
+    let flushes = Arc::<Flushes>::default();
+    pages.action("/logs/flush", {
+        let flushes = flushes.clone();
+        move |_| {
+            let flushes = flushes.clone();
+            async move {
+                flushes.run(None).await;
+                Ok(serde_json::Value::Null)
+            }
+        }
+    });
     // Running calls need the node's network until they end.
     let drained = async {
         shutdown.asked().await;
         if let Some(functions) = functions.get() {
             functions.drain().await;
         }
+        flushes.run(None).await;
     };
     let result = tokio::select! {
-        result = serve(settings, sandbox, &pages, stopping, &functions) => result,
+        result = serve(settings, sandbox, &pages, stopping, &functions, flushes.clone()) => result,
         () = drained => Ok(()),
     };
     pages.not_ready("stopping");
@@ -65,6 +79,7 @@ async fn serve(
     pages: &Pages,
     stopping: watch::Receiver<bool>,
     started_functions: &OnceLock<Arc<functions::Functions>>,
+    flushes: Arc<Flushes>,
 ) -> Result<()> {
     let joining = JoiningNode::with_certificate(&settings.common, NodeKind::Compute, &[], pages).await?;
     joining.wait_for_control_store(pages).await?;
@@ -72,7 +87,7 @@ async fn serve(
     joining.announce().await?;
     let control = Control { transport: joining.transport.clone(), nodes: joining.control.clone() };
     let sandbox = wait_for_requirements(&settings, sandbox, &control, pages).await;
-    let host = new_host(settings, sandbox, control, &joining).await?;
+    let host = new_host(settings, sandbox, control, &joining, flushes).await?;
     volumes::region_backup::import(&host, pages).await?;
     instances::recover(&host, pages).await?;
     balancers::recover(&host).await?;
@@ -188,7 +203,13 @@ async fn report(control: &Control, settings: &Settings, problem: Option<String>)
     }
 }
 
-async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joining: &JoiningNode) -> Result<Arc<Host>> {
+async fn new_host(
+    settings: Settings,
+    sandbox: Sandbox,
+    control: Control,
+    joining: &JoiningNode,
+    flushes: Arc<Flushes>,
+) -> Result<Arc<Host>> {
     let mirror = Mirror::start(joining.meta.clone(), PREFIX.to_vec());
     // A control node that lags behind may fill the mirror. The instances and volumes that it lacks would look deleted.
     let deadline = Instant::now() + START_TIMEOUT;
@@ -216,6 +237,7 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
         formats: active_format,
         rehearsals: Rehearsals::follow_mirror(rehearsal_mirror),
         metrics,
+        flushes,
         running: watch::Sender::default(),
         instances: Default::default(),
         network: Default::default(),
@@ -241,6 +263,10 @@ impl Handler for ControlHandler {
                 balancers::report_health(&self.0, &from_message(&call.payload).map_err(malformed)?)
             } else if call.group == TRAFFIC_GROUP {
                 balancers::report_traffic(&self.0, &from_message(&call.payload).map_err(malformed)?).await
+            } else if call.group == FLUSH_GROUP {
+                let source = LogSource::Balancer(from_message(&call.payload).map_err(malformed)?);
+                self.0.flushes.run(Some(source)).await;
+                Ok(Bytes::new())
             } else {
                 match from_message(&call.payload).map_err(malformed)? {
                     NodeRequest::Instance(query) => instances::answer(&self.0, query).await,

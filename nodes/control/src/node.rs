@@ -13,6 +13,7 @@ use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_front::{Front, Server};
 use breakwater_node::{Pages, Shutdown, disk};
+use breakwater_resources::Flushes;
 use identities::Identities;
 use network::Network;
 use platform::Base;
@@ -24,6 +25,8 @@ use tokio::time::Instant;
 
 /// How long a step of the start may wait for the control store.
 const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// `breakwater down` has buffered logs delivered while the region still has a quorum.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the node until it is stopped, or until its storage fails.
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
@@ -61,6 +64,7 @@ struct Node {
     stores: Stores,
     server: Server,
     front: Arc<Front>,
+    flushes: Arc<Flushes>,
 }
 
 impl Node {
@@ -95,13 +99,22 @@ impl Node {
         serving::register_metrics(&base, &stores, &identities, pages);
         let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, web, pages).await?;
         breakwater_topology::samples::serve(&network.transport, &front, &stores.groups);
-        Ok(Node { network, stores, server, front })
+        let flushes = base.platform.flushes.clone();
+        pages.action("/logs/flush", move |_| {
+            let flushes = flushes.clone();
+            async move {
+                flushes.run(FLUSH_TIMEOUT).await;
+                Ok(serde_json::Value::Null)
+            }
+        });
+        Ok(Node { network, stores, server, front, flushes: base.platform.flushes.clone() })
     }
 
     async fn stop(self, timeout: Duration) {
         self.stores.groups.hand_over(Instant::now() + timeout / 4).await;
         self.server.drain(Duration::from_millis(600), timeout / 2).await;
         self.front.idle(timeout / 4).await;
+        self.flushes.run(timeout / 2).await;
         self.network.stop();
         self.stores.groups.shutdown().await;
     }

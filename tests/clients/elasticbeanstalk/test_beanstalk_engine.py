@@ -259,6 +259,22 @@ def test_streaming_reads_each_line_once_in_any_order_of_writes_and_rotations(str
     assert received == written and streamed.with_suffix(".log.1").exists()
 
 
+def test_a_line_that_is_written_after_the_last_read_of_a_rotation_is_streamed(streamed, monkeypatch):
+    remove_start = cursors.remove_start
+
+    def write_and_remove(descriptor, size):
+        with streamed.open("a") as writer:
+            writer.write("late\n")
+        return remove_start(descriptor, size) or pytest.skip("this file system can't remove the start of a file")
+
+    monkeypatch.setattr(logs, "LOG_BYTES_MAX", 20)
+    monkeypatch.setattr(cursors, "remove_start", write_and_remove)
+    streamed.write_text("early\n" * 1000)
+    acknowledge_batch(streamed)
+    cursors.rotate([str(streamed)])
+    assert [line for _ in range(5) for line in acknowledge_batch(streamed)] == ["early"] * 1000 + ["late"]
+
+
 def test_streaming_splits_long_lines_waits_for_unfinished_ones_and_follows_a_truncation(streamed, monkeypatch):
     monkeypatch.setattr(cursors, "BATCH_BYTES_MAX", 4)
     streamed.write_bytes(b"123456\n\n\xff\nab")

@@ -242,6 +242,16 @@ def test_logs_need_a_bucket_whose_policy_allows_them(site, session, account):
     assert bucket.keys() == [f"web/AWSLogs/{account}/ELBAccessLogTestFile"]
 
 
+def test_a_deletion_delivers_the_waiting_entries(site, session):
+    bucket = LogBucket(site.lab, session.client("s3"))
+    bucket.allow({"Service": "logdelivery.elasticloadbalancing.amazonaws.com"})
+    balancer = Balancer(site, SecurityGroups=[site.balancer.group])
+    set_attributes(balancer, {"access_logs.s3.enabled": "true", "access_logs.s3.bucket": bucket.name})
+    balancer.listen(fixed("bye")).wait_for_status(200, "/last")
+    site.elb.delete_load_balancer(LoadBalancerArn=balancer.arn)
+    bucket.wait_for_entry("/last")
+
+
 def test_requests_and_tls_connections_reach_targets_with_tls_and_are_logged(site, served, session, account):
     requests, connections = (LogBucket(site.lab, session.client("s3")) for _ in range(2))
     source = {"ArnLike": {"aws:SourceArn": f"arn:aws:elasticloadbalancing:us-east-1:{account}:loadbalancer/*"}}

@@ -7,6 +7,8 @@ use std::net::Ipv4Addr;
 
 /// The group of a [`LogFile`] among the calls to a control node.
 pub const ACCESS_LOG_GROUP: u64 = 9;
+/// The group of a call to a compute-node that delivers the waiting entries of a load balancer. The request is its id.
+pub const FLUSH_GROUP: u64 = 10;
 
 /// The parts of an entry that a node can't derive from a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,7 +102,9 @@ fn split(bytes: &[u8], syntax: Syntax, last_unix_ms: i64) -> Vec<(usize, Entry)>
     let mut entries = Vec::<(usize, Entry)>::new();
     let mut offset = 0;
     let mut previous: &[u8] = &[];
-    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+    for padded in bytes.split_inclusive(|byte| *byte == b'\n') {
+        // A rotation may leave zeros at the start of a file.
+        let line = &padded[padded.iter().take_while(|byte| **byte == 0).count()..];
         let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
         let kind = syntax.classify(previous, &text, now_unix_ms);
         if let Line::Timed(logged) = kind {
@@ -112,7 +114,7 @@ fn split(bytes: &[u8], syntax: Syntax, last_unix_ms: i64) -> Vec<(usize, Entry)>
             Some((_, entry)) if kind == Line::Continuation => entry.text.extend(["\n", &text]),
             _ => entries.push((offset, Entry { unix_ms, text: text.into_owned() })),
         }
-        offset += line.len();
+        offset += padded.len();
         previous = line;
     }
     // A file's header precedes its first time.
@@ -158,6 +160,13 @@ mod tests {
         assert!(drain(position, Some(&rotated), "").is_empty());
         assert_eq!(drain(position, Some(&rotated), &file(20_005..50_000)), entries(20_005..50_000));
         assert!(drain(position, Some(&rotated), &file(20_005..50_000)).is_empty());
+    }
+
+    #[test]
+    fn the_zeros_that_a_rotation_leaves_are_skipped() {
+        let position = &mut Position::default();
+        assert_eq!(drain(position, Some(&file(0..2)), "\0\0"), entries(0..2));
+        assert_eq!(drain(position, Some(&file(0..2)), &format!("\0\0{}", file(2..4))), entries(2..4));
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use crate::Context;
 use crate::attributes::{ACCESS_LOGS, ACCESS_LOGS_BUCKET, ACCESS_LOGS_PREFIX, EMIT_INTERVAL};
 use crate::errors::{excerpt, invalid, invalid_configuration};
-use crate::records::{Balancer, short_id};
-use breakwater_aws::AwsError;
+use crate::records::{self, Balancer, short_id};
+use breakwater_aws::{AwsError, Call};
 use breakwater_balancer_contract::access_logs::LogFile;
 use breakwater_balancer_contract::balancers::BalancerKind;
 use breakwater_compute_contract::{Failure, Response};
@@ -14,6 +14,7 @@ use breakwater_transport::Inbound;
 use breakwater_types::{Region, rfc3339, rfc3339_ms};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use tokio::time::Instant;
 
 /// S3 also accepts a policy that names the Region's account of Elastic Load Balancing instead.
 const PRINCIPAL: &str = "logdelivery.elasticloadbalancing.amazonaws.com";
@@ -82,6 +83,24 @@ pub async fn check(ctx: &Context, balancer: &Balancer) -> Result<(), AwsError> {
         }
         _ => error.clone(),
     })
+}
+
+/// Delivers the entries that wait on the nodes. It precedes a change that may remove a node or replace the bucket, after
+/// which their files would be refused. It takes at most half of the call's remaining time.
+pub async fn flush(ctx: &Context, call: &Call, balancer: &Balancer) {
+    if balancer.attributes.flag(&ACCESS_LOGS) {
+        let now = Instant::now();
+        ctx.nodes.flush_logs(balancer, now + call.deadline.saturating_duration_since(now) / 2).await;
+    }
+}
+
+/// Like [`flush`], if the load balancer exists.
+pub async fn flush_by_arn(ctx: &Context, call: &Call, arn: &str) -> Result<(), AwsError> {
+    let found = records::find::<Balancer>(&ctx.read(call).await?, arn)?;
+    if let Some(balancer) = found {
+        flush(ctx, call, &balancer).await;
+    }
+    Ok(())
 }
 
 pub async fn deliver(ctx: &Context, call: &Inbound) -> Response {

@@ -256,6 +256,7 @@ impl ResourceOperation for DeleteLoadBalancer {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: BalancerRequest) -> Result<Value, AwsError> {
         let arn = &request.load_balancer_arn;
+        access_logs::flush_by_arn(ctx, call, arn).await?;
         let response = ctx
             .transact(call, &|store| {
                 records::find(store, arn)?.map_or(Ok(()), |balancer| delete(store, &balancer))?;
@@ -317,6 +318,7 @@ impl ResourceOperation for ModifyLoadBalancerAttributes {
         if request.attributes.iter().any(|attribute| attribute.key.starts_with("access_logs.")) {
             let balancer = changed(&ctx.read(call).await?)?;
             access_logs::check(ctx, &balancer).await?;
+            access_logs::flush_by_arn(ctx, call, &request.load_balancer_arn).await?;
         }
         ctx.transact(call, &|store| {
             let balancer = changed(store)?;

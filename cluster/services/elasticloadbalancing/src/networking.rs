@@ -2,7 +2,7 @@
 
 use crate::errors::{excerpt, invalid, invalid_configuration, unsupported};
 use crate::records::{self, BALANCER, Balancer};
-use crate::{Context, Operations, given};
+use crate::{Context, Operations, access_logs, given};
 use breakwater_aws::{Access, AwsError, Call, ConditionKeys};
 use breakwater_balancer_contract::balancers::BalancerKind;
 use breakwater_compute_contract::networks::{InternetGateway, NetworkInterface, SecurityGroup, Subnet};
@@ -242,6 +242,7 @@ impl ResourceOperation for SetSubnets {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SetSubnetsRequest) -> Result<Value, AwsError> {
+        access_logs::flush_by_arn(ctx, call, &request.load_balancer_arn).await?;
         change_interfaces(ctx, call, &request.load_balancer_arn, &|store, balancer| {
             let (vpc_id, subnets) = request.subnets.resolve(store, balancer.kind(), &balancer.subnets)?;
             if vpc_id != balancer.vpc_id {

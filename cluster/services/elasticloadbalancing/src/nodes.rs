@@ -1,6 +1,7 @@
 //! Queries the nodes of a load balancer, without waiting for hosts that are down.
 
 use crate::records::{Balancer, TargetGroup, is_classic, short_id};
+use breakwater_balancer_contract::access_logs::FLUSH_GROUP;
 use breakwater_balancer_contract::targets::{HEALTH_GROUP, HealthRequest, Target, TargetReport};
 use breakwater_compute_contract::instances::HOSTS;
 use breakwater_compute_contract::{Failure, Response, View};
@@ -75,6 +76,27 @@ impl Nodes {
         };
         let response: Response = from_message(&response.map_err(Failure::retryable)?).map_err(Failure::permanent)?;
         from_message(&response?).map_err(Failure::permanent)
+    }
+
+    /// Has the reachable nodes deliver their access logs. A failure is only logged.
+    pub async fn flush_logs(&self, balancer: &Balancer, deadline: Instant) {
+        let id = short_id(&balancer.id).to_owned();
+        let Ok(payload) = to_stored(&id) else { return };
+        let mut hosts = self.hosts(balancer);
+        hosts.retain(|host| !self.unreachable.lock().contains(host));
+        let mut calls = Vec::new();
+        for host in &hosts {
+            calls.push(self.platform.transport.call(
+                host,
+                Kind::Engines,
+                FLUSH_GROUP,
+                payload.clone().into(),
+                deadline,
+            ));
+        }
+        for error in futures::future::join_all(calls).await.into_iter().filter_map(Result::err) {
+            tracing::warn!(balancer = id, %error, "failed to flush access logs, their last entries may be lost");
+        }
     }
 
     /// Returns the reports of the nodes that are reachable and serving.

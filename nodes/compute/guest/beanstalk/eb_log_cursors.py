@@ -7,12 +7,13 @@ been rotated, and the offset applies to that file. A crash at any point can repe
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import fcntl
 import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 import eb_logs
 from eb_files import DEPLOYMENT, open_log, read_json, size_of, write_file
@@ -23,6 +24,8 @@ LOCK = Path("/run/eb-log-rotation.lock")
 BATCH_BYTES_MAX, BATCH_LINES_MAX = 256 << 10, 10_000
 # A larger log is rotated even if that drops unsent lines.
 BACKLOG_BYTES_MAX = 100 << 20
+BLOCK_BYTES = 4096
+FALLOC_FL_COLLAPSE_RANGE = 8
 
 
 class Cursor(NamedTuple):
@@ -83,8 +86,23 @@ def has_backlog(file: str, cursor: Cursor) -> bool:
     return rotation_of(file) not in ("", cursor.rotation) or size_of(Path(file)) - cursor.offset >= BATCH_BYTES_MAX
 
 
+def remove_start(descriptor: int, size: int) -> bool:
+    """Returns False if the file system can't. It removes only whole blocks, so the rest becomes empty lines."""
+    removed = (size - 1) // BLOCK_BYTES * BLOCK_BYTES
+    if ctypes.CDLL(None).fallocate(descriptor, FALLOC_FL_COLLAPSE_RANGE, ctypes.c_int64(0), ctypes.c_int64(removed)):
+        return False
+    os.pwrite(descriptor, b"\n" * (size - removed), 0)
+    return True
+
+
+def copy_appended(source: BinaryIO, target: BinaryIO) -> None:
+    while target.tell() < BACKLOG_BYTES_MAX and (appended := source.read(BATCH_BYTES_MAX)):
+        target.write(appended)
+        target.flush()
+
+
 def move_all(path: Path) -> None:
-    """Moves the log's contents to NAME.1. The writers keep appending, so the last read directly precedes the truncation."""
+    """Moves the log's contents to NAME.1. The writers keep appending, so a truncation directly follows the last read."""
     copy = path.with_name(f".{path.name}.new")
     copy.unlink(missing_ok=True)
     try:
@@ -93,10 +111,10 @@ def move_all(path: Path) -> None:
                 target.write(source.read(BATCH_BYTES_MAX))
             target.flush()
             copy.replace(f"{path}.1")
-            while target.tell() < BACKLOG_BYTES_MAX and (appended := source.read(BATCH_BYTES_MAX)):
-                target.write(appended)
-                target.flush()
-            os.ftruncate(source.fileno(), 0)
+            copy_appended(source, target)
+            if not remove_start(source.fileno(), source.tell()):
+                copy_appended(source, target)
+                os.ftruncate(source.fileno(), 0)
     finally:
         copy.unlink(missing_ok=True)
 

@@ -62,7 +62,7 @@ def requested_patterns(folder: str) -> Iterator[str]:
 def tail(paths: list[Path]) -> bytes:
     text, rule = b"", b"-" * 40
     for path in paths[: UPLOAD_BYTES_MAX // TAIL_BYTES_MAX]:
-        lines = read_end(path, TAIL_BYTES_MAX).splitlines()[-TAIL_LINES:]
+        lines = read_end(path, TAIL_BYTES_MAX).lstrip(b"\n").splitlines()[-TAIL_LINES:]
         text += b"\n".join([rule, bytes(path), rule, *lines, b"", b""])
     return text.decode(errors="replace").encode()
 

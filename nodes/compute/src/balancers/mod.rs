@@ -79,9 +79,12 @@ pub async fn recover(host: &Arc<Host>) -> Result<()> {
     let entries = created.and_then(|()| fs::read_dir(&directory)).with_context(|| directory.display().to_string())?;
     let mut plans = plan::read(host);
     for id in entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
+        // A node that starts again delivers the access logs of its previous HAProxy.
+        let has_logs = plans.get(&id).is_some_and(|plan| plan.balancer.access_logs.is_some());
+        let retained: &[&str] = if has_logs { access_logs::SPOOL_FILES } else { &[] };
         match plans.remove(&id).and_then(|plan| Node::recover(host, plan)) {
             Some(node) => drop(host.balancers.recovered.lock().insert(id, node)),
-            None => node::remove(host, &id).await,
+            None => node::remove(host, &id, retained).await,
         }
     }
     Ok(())

@@ -83,17 +83,28 @@ pub struct Node {
     next_sample: Instant,
 }
 
-/// Kills a node's processes and removes all that it had.
-pub async fn remove(host: &Host, interface_id: &str) {
+/// Kills a node's processes and removes all that it had, except the files with these names.
+pub async fn remove(host: &Host, interface_id: &str, retained: &'static [&'static str]) {
     host.balancers.serving.lock().remove(interface_id);
     network::disconnect_balancer(host, interface_id);
     let directory = directory(host).join(interface_id);
-    let remove = move || {
+    let remove = move || -> std::io::Result<()> {
         let processes = process::generations(&directory).into_iter().filter_map(|n| Process::open(&directory, n));
         processes.for_each(|process| process.kill());
         // If it stays mounted, removing it fails.
         let _ = unmount(directory.join(NAMESPACE_FILE), UnmountFlags::DETACH);
-        fs::remove_dir_all(directory)
+        if retained.is_empty() {
+            return fs::remove_dir_all(directory);
+        }
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?;
+            } else if !retained.iter().any(|name| entry.path().ends_with(name)) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
     };
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remove).await
         && error.kind() != ErrorKind::NotFound
@@ -158,7 +169,7 @@ impl Node {
         };
         // Otherwise the compute-node is stopping, and HAProxy keeps running.
         if is_removed {
-            remove(&self.host, &self.plan.interface_id).await;
+            remove(&self.host, &self.plan.interface_id, &[]).await;
         }
         self.plan.interface_id.clone()
     }

@@ -3,6 +3,7 @@
 //! A function that writes faster than Logs accepts is first slowed down. After that, lines are dropped and counted.
 
 use super::random_name;
+use crate::flushes::LogSource;
 use crate::host::Host;
 use crate::sandbox::watch_readable;
 use breakwater_lambda_contract::{ControlRequest, Invocation, LogLine, Logging, Output as Batch};
@@ -241,8 +242,18 @@ impl Output {
 
 /// Returns when the environment has stopped and its last lines are sent.
 async fn send_backlog(host: Arc<Host>, empty: Batch, backlog: Arc<Mutex<Backlog>>, mut wakeups: mpsc::Receiver<()>) {
-    while wakeups.recv().await.is_some() {
-        tokio::time::sleep(BATCH_DELAY).await;
+    let mut flushes = host.flushes.subscribe(LogSource::Function);
+    loop {
+        let _flush = tokio::select! {
+            Some(request) = flushes.recv() => Some(request),
+            wakeup = wakeups.recv() => {
+                if wakeup.is_none() {
+                    return;
+                }
+                tokio::time::sleep(BATCH_DELAY).await;
+                None
+            }
+        };
         let mut has_more = true;
         while has_more {
             let Some((lines, trace)) = backlog.lock().take_batch() else { break };

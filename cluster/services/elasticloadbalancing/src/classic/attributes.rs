@@ -138,6 +138,7 @@ impl ResourceOperation for ModifyLoadBalancerAttributes {
         let (name, changes) = (&request.load_balancer_name, &request.load_balancer_attributes);
         if changes.access_log.is_some() {
             let mut balancer = Parts::get(&ctx.read(call).await?, name)?.balancer;
+            access_logs::flush(ctx, call, &balancer).await;
             changes.apply(&mut balancer.attributes)?;
             access_logs::check(ctx, &balancer).await?;
         }

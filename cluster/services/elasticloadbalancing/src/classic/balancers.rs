@@ -9,7 +9,7 @@ use crate::errors::excerpt;
 use crate::moving_names::reported_name;
 use crate::networking::{SECURITY_GROUP_KEY, SUBNET_KEY, set_if_any, wait_for_interfaces};
 use crate::records::{self, Balancer, CLASSIC_PREFIX, TargetGroup, TargetType};
-use crate::{CREATE_ACTION_KEY, Context, Operations, PageRequest, given, limits, tags};
+use crate::{CREATE_ACTION_KEY, Context, Operations, PageRequest, access_logs, given, limits, tags};
 use breakwater_aws::{Access, AwsError, Call, ConditionKeys};
 use breakwater_balancer_contract::names;
 use breakwater_balancer_contract::targets::Protocol;
@@ -245,6 +245,9 @@ impl ResourceOperation for DeleteLoadBalancer {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         let name = &request.load_balancer_name;
         let before = Parts::find(&ctx.read(call).await?, name)?;
+        if let Some(parts) = &before {
+            access_logs::flush(ctx, call, &parts.balancer).await;
+        }
         let response = ctx
             .transact(call, &|store| {
                 if let Some(Parts { classic, balancer, group }) = Parts::find(store, name)? {

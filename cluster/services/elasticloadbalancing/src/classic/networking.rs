@@ -5,7 +5,7 @@ use super::records::{Change, Parts, update};
 use crate::errors::{excerpt, invalid, invalid_configuration};
 use crate::networking::{SECURITY_GROUP_KEY, SUBNET_KEY, SubnetsRequest, resolve_security_groups, set_if_any};
 use crate::records::Balancer;
-use crate::{Context, Operations};
+use crate::{Context, Operations, access_logs};
 use breakwater_aws::{Access, AwsError, Call, ConditionKeys};
 use breakwater_balancer_contract::balancers::BalancerKind;
 use breakwater_compute_contract::networks::{SecurityGroup, Subnet, Vpc};
@@ -108,6 +108,8 @@ pub async fn wait_until_placed(ctx: &Context, call: &Call, name: &str) {
 }
 
 async fn change_interfaces(ctx: &Context, call: &Call, name: &str, change: &Change<'_>) -> Result<Value, AwsError> {
+    let before = Parts::get(&ctx.read(call).await?, name)?;
+    access_logs::flush(ctx, call, &before.balancer).await;
     let response = update(ctx, call, name, &|store, parts| {
         parts.balancer.failure = None;
         change(store, parts)

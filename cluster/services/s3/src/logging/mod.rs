@@ -2,7 +2,7 @@
 //!
 //! A request to a bucket that has logging enabled carries a [`LoggedRequest`], which adds its line to the node's
 //! [`LogBuffer`] when it ends. The task `s3.access_logs` of each node writes the buffered lines to the target buckets.
-//! As at AWS, delivery is best effort: the lines that a node holds when it stops are lost.
+//! As at AWS, delivery is best effort: a node flushes its lines when it stops, but loses them in a crash.
 
 mod buffer;
 mod record;

@@ -6,10 +6,11 @@ mod record;
 mod spool;
 
 pub use record::{fuzz_record, http_directives, note_group, note_rule, note_trace, tcp_directives};
-pub use spool::open_spool;
+pub use spool::{SPOOL_FILES, open_spool};
 
 use super::certificates;
 use super::plan::NodePlan;
+use crate::flushes::LogSource;
 use crate::host::Host;
 use anyhow::{Context, Result};
 use breakwater_balancer_contract::access_logs::{ACCESS_LOG_GROUP, LogFile};
@@ -38,22 +39,37 @@ pub struct Delivery {
 
 impl Delivery {
     pub fn start(host: Arc<Host>, plan: Arc<NodePlan>, directory: PathBuf) -> Delivery {
+        let mut flushes = host.flushes.subscribe(LogSource::Balancer(plan.balancer.id.clone()));
         let (plan, plans) = watch::channel(plan);
         let mut task = JoinSet::new();
         task.spawn(async move {
             loop {
-                let plan = plans.borrow().clone();
-                let has_more = deliver(&host, &plan, &directory).await.unwrap_or_else(|error| {
-                    let error = format!("{error:#}");
-                    tracing::warn!(balancer = plan.balancer.id, error, "failed to deliver access log, will retry");
-                    false
-                });
-                if !has_more {
-                    tokio::time::sleep(DELIVERY_INTERVAL).await;
+                deliver_backlog(&host, &plans, &directory).await;
+                tokio::select! {
+                    () = tokio::time::sleep(DELIVERY_INTERVAL) => {}
+                    Some(request) = flushes.recv() => {
+                        // The first round may only repeat a batch that has failed, or end before a partial one.
+                        deliver_backlog(&host, &plans, &directory).await;
+                        deliver_backlog(&host, &plans, &directory).await;
+                        drop(request);
+                    }
                 }
             }
         });
         Delivery { plan, _task: task }
+    }
+}
+
+/// Delivers batches until one fails, or no full one is waiting.
+async fn deliver_backlog(host: &Arc<Host>, plans: &watch::Receiver<Arc<NodePlan>>, directory: &Path) {
+    let mut has_more = true;
+    while has_more {
+        let plan = plans.borrow().clone();
+        has_more = deliver(host, &plan, directory).await.unwrap_or_else(|error| {
+            let error = format!("{error:#}");
+            tracing::warn!(balancer = plan.balancer.id, error, "failed to deliver access log, will retry");
+            false
+        });
     }
 }
 

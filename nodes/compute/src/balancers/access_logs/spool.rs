@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 const RECORDS_FILE: &str = "access.spool";
 const POSITION_FILE: &str = "access.json";
+pub const SPOOL_FILES: &[&str] = &[RECORDS_FILE, POSITION_FILE];
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// While no control node accepts a batch, the oldest records beyond this are discarded.
 const BACKLOG_BYTES_MAX: u64 = 128 << 20;

@@ -9,6 +9,7 @@ use super::acls;
 use super::commands::Namespace;
 use super::plan::{Member, Owner, VpcPlan, nth_address};
 use super::ruleset::{chain, set};
+use crate::flushes::LogSource;
 use crate::host::Host;
 use anyhow::{Context, Result};
 use breakwater_compute_contract::ControlRequest;
@@ -142,26 +143,47 @@ async fn collect(host: Arc<Host>, socket: AsyncFd<OwnedFd>, plans: watch::Receiv
     }
 }
 
-/// Sends reports until the node stops. While one is being retried, the next of its interface stays open and grows.
+/// The closed reports, with the time at which each was closed.
+type Unsent = BTreeMap<(String, String), (Instant, ControlRequest)>;
+
+/// Sends reports until the node stops.
 pub async fn report(host: &Host) -> Result<()> {
     let reports = &host.network.flow_reports;
-    let mut unsent = BTreeMap::new();
+    let mut flushes = host.flushes.subscribe(LogSource::Flows);
+    let mut unsent = Unsent::new();
     loop {
-        while unsent.is_empty() && reports.open.lock().is_empty() {
-            reports.opened.notified().await;
-        }
-        tokio::time::sleep(REPORT_INTERVAL).await;
-        let closed = Vec::from_iter(reports.open.lock().extract_if(.., |key, _| !unsent.contains_key(key)));
-        unsent.extend(closed.into_iter().map(|(key, report)| (key, (Instant::now(), ControlRequest::Flows(report)))));
-        for (key, (closed_at, request)) in std::mem::take(&mut unsent) {
-            match host.control.call::<()>(&request, REPORT_TIMEOUT).await {
-                Ok(()) => {}
-                Err(error) if error.is_retryable && closed_at.elapsed() < REPORT_AGE_MAX => {
-                    tracing::debug!(flow_log = key.0, %error, "failed to report flows, will retry");
-                    unsent.insert(key, (closed_at, request));
-                }
-                Err(error) => tracing::warn!(flow_log = key.0, %error, "failed to report flows, dropping them"),
+        let is_retrying = !unsent.is_empty();
+        let due = async {
+            while !is_retrying && reports.open.lock().is_empty() {
+                reports.opened.notified().await;
             }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        };
+        let flush = tokio::select! {
+            () = due => None,
+            Some(request) = flushes.recv() => Some(request),
+        };
+        send(host, &mut unsent).await;
+        if flush.is_some() && (is_retrying || !unsent.is_empty()) {
+            // This sends the reports that failed, and those that waited behind a retry.
+            send(host, &mut unsent).await;
+        }
+    }
+}
+
+/// Closes and sends the reports. While one is being retried, the next of its interface stays open and grows.
+async fn send(host: &Host, unsent: &mut Unsent) {
+    let reports = &host.network.flow_reports;
+    let closed = Vec::from_iter(reports.open.lock().extract_if(.., |key, _| !unsent.contains_key(key)));
+    unsent.extend(closed.into_iter().map(|(key, report)| (key, (Instant::now(), ControlRequest::Flows(report)))));
+    for (key, (closed_at, request)) in std::mem::take(unsent) {
+        match host.control.call::<()>(&request, REPORT_TIMEOUT).await {
+            Ok(()) => {}
+            Err(error) if error.is_retryable && closed_at.elapsed() < REPORT_AGE_MAX => {
+                tracing::debug!(flow_log = key.0, %error, "failed to report flows, will retry");
+                unsent.insert(key, (closed_at, request));
+            }
+            Err(error) => tracing::warn!(flow_log = key.0, %error, "failed to report flows, dropping them"),
         }
     }
 }

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// The delay between a bucket's log objects doubles up to the maximum, so that steady traffic creates few objects.
@@ -17,7 +18,12 @@ const DELAY_MIN: Duration = Duration::from_secs(1);
 const DELAY_MAX: Duration = Duration::from_secs(60);
 const CONCURRENCY_MAX: usize = 8;
 
-pub struct DeliverAccessLogs(pub Arc<Context>);
+#[derive(Clone)]
+pub struct DeliverAccessLogs {
+    ctx: Arc<Context>,
+    /// It is held while batches are out of the buffer, so that a flush waits for them too.
+    delivering: Arc<Mutex<()>>,
+}
 
 pub struct LastDelivery {
     at: Instant,
@@ -32,7 +38,9 @@ impl Task for DeliverAccessLogs {
 
     async fn run_once(&self, _pass: &Pass, deliveries: &mut Self::State) -> Result<(), TaskError> {
         deliveries.retain(|_, last| last.at.elapsed() < 2 * DELAY_MAX);
-        let due = self.0.access_logs.take(|key| deliveries.get(key).is_none_or(|last| last.at.elapsed() >= last.delay));
+        let _delivering = self.delivering.lock().await;
+        let due =
+            self.ctx.access_logs.take(|key| deliveries.get(key).is_none_or(|last| last.at.elapsed() >= last.delay));
         let mut work = Vec::new();
         for (key, batch) in due {
             let delay = deliveries.get(&key).map_or(DELAY_MIN, |last| (last.delay * 2).min(DELAY_MAX));
@@ -45,6 +53,22 @@ impl Task for DeliverAccessLogs {
 }
 
 impl DeliverAccessLogs {
+    pub fn new(ctx: Arc<Context>) -> DeliverAccessLogs {
+        DeliverAccessLogs { ctx, delivering: Arc::default() }
+    }
+
+    /// Delivers all batches, whether they are due or not, and retries those that fail once.
+    pub async fn flush(self) {
+        let _delivering = self.delivering.lock().await;
+        for _ in 0..2 {
+            let mut work = Vec::new();
+            for (key, batch) in self.ctx.access_logs.take(|_| true) {
+                work.push(self.deliver(key, batch));
+            }
+            futures::stream::iter(work).buffer_unordered(CONCURRENCY_MAX).collect::<()>().await;
+        }
+    }
+
     async fn deliver(&self, key: BatchKey, Batch { lines, dropped_lines }: Batch) {
         let bucket = &*key.bucket;
         if dropped_lines > 0 {
@@ -57,7 +81,7 @@ impl DeliverAccessLogs {
             Ok(()) => {}
             Err(error) if is_transient(&error) => {
                 tracing::warn!(bucket, %error, "failed to deliver access log, will retry");
-                self.0.access_logs.add(key, &lines);
+                self.ctx.access_logs.add(key, &lines);
             }
             Err(error) => tracing::info!(bucket, %error, "dropped an access log that its target bucket refuses"),
         }
@@ -65,6 +89,6 @@ impl DeliverAccessLogs {
 
     async fn write(&self, key: &BatchKey, lines: &str) -> Result<(), AwsError> {
         let target: LogTarget = serde_json::from_str(&key.setting).map_err(AwsError::internal)?;
-        self.0.put_access_log(key, &target, Bytes::copy_from_slice(lines.as_bytes())).await
+        self.ctx.put_access_log(key, &target, Bytes::copy_from_slice(lines.as_bytes())).await
     }
 }
