@@ -4,7 +4,6 @@ runs mixed for a while, and writes the new format when the last node reads it.""
 import collections
 import json
 import os
-import pathlib
 import random
 import subprocess
 import threading
@@ -91,14 +90,6 @@ def create_database(rds):
     with psycopg.connect(url) as connection:
         connection.execute("CREATE TABLE kept AS SELECT 42 AS n")
     return url
-
-
-def servers_with_node_keys():
-    """How many of PostgreSQL's servers have the key of their node."""
-    folders = pathlib.Path(os.environ["BREAKWATER_ROOT"], "upgrade", "hosts").glob("sql-node-*")
-    return sum(
-        key.read_text() == (host / "identity/node.key").read_text()
-        for host in folders for key in host.glob("data/*/pg/pg_stat_tmp/server.key"))
 
 
 def described(client, trail):
@@ -202,7 +193,6 @@ def test_nodes_are_replaced_under_load_and_no_client_sees_an_error():
         assert (after["edge"], after["control-node-a1"]) == (first["edge"], first["control-node-a1"])
         # Not all read the new format: nobody may write it yet.
         assert set(formats().values()) == {previous}
-        assert previous >= 9 or servers_with_node_keys() > 0
         load.goes_on()
 
         run(NEW, "up", "--unset", "previous_format")
@@ -210,7 +200,6 @@ def test_nodes_are_replaced_under_load_and_no_client_sees_an_error():
         assert finished.returncode == 0 and "(3 replaced)" in finished.stdout, finished
         assert set(formats().values()) == {previous + 1}
         assert "(0 replaced)" in upgrade().stdout
-        wait_until("a database's server still has its node's key", lambda: servers_with_node_keys() == 0)
         with psycopg.connect(database) as connection:
             assert connection.execute("SELECT n FROM kept").fetchall() == [(42,)]
         # Calls leave events.

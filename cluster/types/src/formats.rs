@@ -15,8 +15,8 @@ pub const OLDEST: u32 = 1;
 /// 6: control nodes keep metrics. 7: audit events travel and are kept in parcels; caches have
 /// shards. 8: the control store counts crashes of background tasks, records of stacks and databases have more fields, and
 /// partitions split and move. 9: encrypted files have a second header, some records have more fields, and control nodes
-/// store queues and logs. A region may have joined hosts and blob-nodes.
-pub const NEWEST: u32 = INTEGRITY;
+/// store queues and logs. A region may have joined hosts and blob-nodes. 10: see [`DURABILITY`].
+pub const NEWEST: u32 = DURABILITY;
 
 /// What this process reads at most.
 static READABLE: AtomicU32 = AtomicU32::new(NEWEST);
@@ -72,6 +72,10 @@ pub const PACKS: u32 = 9;
 pub const LOGICAL_PARTITIONS: u32 = 9;
 /// From here on compute-nodes send packets as datagrams, with segmentation offload.
 pub const PACKET_OFFLOAD: u32 = 9;
+
+/// From here on queues have rules for sequence numbers, turns and holds, audit events are evicted by account, and the control
+/// store has databases' announced states, secrets' previous ciphertexts, and messages that wait for KMS.
+pub const DURABILITY: u32 = 10;
 
 /// The active format as this node knows it: at worst an older one, which everybody reads.
 #[derive(Debug)]

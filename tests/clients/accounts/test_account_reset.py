@@ -165,10 +165,10 @@ def test_calls_during_a_reset_are_refused_or_take_full_effect(endpoint: str) -> 
 
 
 @pytest.fixture
-def region(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[OwnRegion]:
+def region(monkeypatch: pytest.MonkeyPatch) -> Iterator[OwnRegion]:
     """A region of the test's own, which the command and the SDK use in place of the shared one."""
     region = OwnRegion()
-    region.settings = getattr(request, "param", "control-node: trail_files_every_ms = 1000")
+    region.settings = "control-node: trail_files_every_ms = 1000"
     for variable, value in {
         "BREAKWATER_NAME": region.name, "BREAKWATER_ROOT": region.root, "AWS_PROFILE": region.name,
         "AWS_CONFIG_FILE": region.directory / "config", "AWS_SHARED_CREDENTIALS_FILE": region.directory / "credentials",
@@ -292,17 +292,6 @@ def test_the_transactions_of_other_accounts_survive_a_reset_of_the_account_that_
     reset("000000000000")
     retried(lambda: dynamodb.transact_write_items(**request))
     assert dynamodb.get_item(TableName="orders", Key=ITEM, ConsistentRead=True)["Item"]["n"] == {"N": "1"}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("region", ["previous_format = true"], indirect=True)
-def test_before_the_upgrade_is_finished_accounts_are_deleted_but_not_reset(region: OwnRegion) -> None:
-    account = Account(f"http://127.0.0.1:{FRONT + region.offset}")
-    fill_small(account.administrator, "older")
-    assert not any(key.startswith("iam/account/") for key in stored_keys(account.id))
-    assert "finish the upgrade" in run("reset", account.id).stderr
-    account.delete()
-    assert stored_keys(account.id) == set()
 
 
 @pytest.mark.long

@@ -1,6 +1,6 @@
 //! Serves the requests of all control nodes on the group's leader.
 
-use crate::commands::{Action, Change, Counts, Delivery, Outcome, QueueRef, Receipt};
+use crate::commands::{Action, Change, Counts, Delivery, Outcome, QueueRef};
 use crate::keys::{self, BODY};
 use crate::machine::QueueMachine;
 use breakwater_resources::internal_queues::Checkpoint;
@@ -10,9 +10,6 @@ use breakwater_types::{AccountId, GroupId, SharedClock, formats};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// No message has this sequence number, so deleting it succeeds and changes nothing.
-const NO_MESSAGE: Receipt = Receipt { sequence: u64::MAX, receives: 0 };
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
@@ -64,28 +61,6 @@ impl QueueService {
             _ => None,
         }
     }
-
-    /// Returns the change to propose instead, if a deletion from a client's standard queue names a receive that the
-    /// group hasn't made. After a restore or a lost majority, the sequence number of such a receipt may be a new
-    /// message's. A FIFO queue checks its receipts when they are applied.
-    fn without_unknown_receipts(&self, change: &Change) -> Option<Change> {
-        let Action::Delete(receipts) = &change.action else { return None };
-        if change.queue.is_fifo || change.queue.channel().is_some() {
-            return None;
-        }
-        let state = self.machine.state.read();
-        let queue = state.queues.get(&change.queue.id);
-        let was_issued = |receipt: &Receipt| {
-            let history = queue.and_then(|queue| queue.get(receipt.sequence)?.history.as_ref());
-            history.is_some_and(|history| history.received_ms.is_some() && history.receives >= receipt.receives)
-        };
-        let checked = Vec::from_iter(receipts.iter().map(|it| if was_issued(it) { *it } else { NO_MESSAGE }));
-        (checked != *receipts).then(|| Change {
-            request: change.request,
-            queue: change.queue.clone(),
-            action: Action::Delete(checked),
-        })
-    }
 }
 
 impl GroupService for QueueService {
@@ -116,8 +91,6 @@ impl GroupService for QueueService {
         if let Some(response) = self.decline(change, unix_ms) {
             return Ok(response);
         }
-        let checked = self.without_unknown_receipts(change);
-        let change = checked.as_ref().unwrap_or(change);
         let deliveries = match leader.propose(&(unix_ms, change)).await? {
             Outcome::Received(deliveries) => deliveries,
             outcome => return Ok(Response::Changed(outcome)),
