@@ -43,8 +43,9 @@ pub trait QueueSender: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'s, Result<(), AwsError>>;
 
-    /// Replaces the visibility timeouts of received messages, and returns whether all were still in flight. The receipt
-    /// handles are the only authorization, because the role of a function needs no `sqs:ChangeMessageVisibility`.
+    /// Replaces the visibility timeouts of received messages, except those set with ChangeMessageVisibility, and returns
+    /// whether all were still in flight. The receipt handles are the only authorization, because the role of a function
+    /// needs no `sqs:ChangeMessageVisibility`.
     fn hold<'s>(&'s self, hold: Hold<'s>, deadline: Instant) -> BoxFuture<'s, Result<bool, AwsError>>;
 }
 

@@ -91,7 +91,8 @@ pub fn check_owner(call: &Call, url: &str) -> Result<(), AwsError> {
 impl Context {
     pub(crate) fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Context {
         let clock = platform.clock.clone();
-        let service = QueueService { machine: Arc::default(), clock: clock.clone(), bytes_max: settings.bytes_max };
+        let (formats, bytes_max) = (platform.formats.clone(), settings.bytes_max);
+        let service = QueueService { machine: Arc::default(), clock: clock.clone(), formats, bytes_max };
         let metrics = Arc::<Minute>::default();
         publish(
             MetricSender::new(platform.transport.clone(), platform.control_nodes.clone()),

@@ -2,6 +2,7 @@
 //!
 //! A FIFO queue delivers nothing of a group that has messages in flight, so a group has one batch at a time. Its
 //! messages are held in flight for as long as their handler may be running, even if its host or this node fails.
+//! A visibility timeout that the handler sets takes precedence.
 
 use super::batch::{self, Item};
 use super::poller::{Poller, RETRY_DELAY};

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep, timeout_at};
 
 const STREAM: &str = "arn:aws:dynamodb:us-east-1:111122223333:table/t/stream/2026-01-01T00:00:00.000";
@@ -58,27 +58,36 @@ struct ObservedHost {
     host: Arc<Host>,
     is_lost: bool,
     called: Notify,
+    /// Calls wait while it is locked.
+    pause: Mutex<()>,
 }
 
 impl Handler for ObservedHost {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         if matches!(from_message::<NodeRequest>(&call.payload), Ok(NodeRequest::Invoke(_))) {
             self.called.notify_one();
-            if self.is_lost {
-                return Box::pin(async { Err((Refusal::Failed, "the host was lost".to_owned())) });
-            }
+            return Box::pin(async move {
+                drop(self.pause.lock().await);
+                if self.is_lost {
+                    return Err((Refusal::Failed, "the host was lost".to_owned()));
+                }
+                self.host.clone().handle(call).await
+            });
         }
         self.host.clone().handle(call)
     }
 }
 
 #[tokio::test]
-async fn a_fifo_batch_stays_invisible_only_while_its_handler_may_be_running() {
-    for is_lost in [true, false] {
+async fn a_fifo_batch_stays_invisible_only_while_its_handler_may_be_running_or_has_requested() {
+    for (is_lost, requested_s, first_visible_ms) in
+        [(true, None, 80_000), (false, None, 4_000), (false, Some(900), 900_000), (false, Some(0), 0)]
+    {
         let region = Region::start(Readiness::Ready).await;
         region.create().await.unwrap();
         let Region { node, ctx, host } = &region;
-        let host = Arc::new(ObservedHost { host: host.clone(), is_lost, called: Notify::new() });
+        let host = Arc::new(ObservedHost { host: host.clone(), is_lost, called: Notify::new(), pause: Mutex::new(()) });
+        let paused = host.pause.lock().await;
         node.platform.transport.register(Kind::Functions, &[NodeKind::Control], host.clone());
         // The function's timeout is three seconds too.
         let attributes = json!({"FifoQueue": "true", "ContentBasedDeduplication": "true", "VisibilityTimeout": "3"});
@@ -93,18 +102,29 @@ async fn a_fifo_batch_stays_invisible_only_while_its_handler_may_be_running() {
         node.sync(&ctx.mirror).await.unwrap();
 
         let receive = json!({"QueueUrl": "q.fifo", "MessageSystemAttributeNames": ["All"]});
-        node.gateway.respond("ReceiveMessage", node.invoke("sqs", "ReceiveMessage", receive.clone()).await);
+        let received = node.invoke("sqs", "ReceiveMessage", receive.clone()).await.unwrap();
+        let handle = received["Messages"][0]["ReceiptHandle"].clone();
+        node.gateway.respond("ReceiveMessage", Ok(received));
         node.gateway.respond("ReceiveMessage", Err(AwsError::access_denied("only one batch is scripted")));
         let key = MAPPING.key(&node.scope, id.as_str().unwrap());
         let worker = tokio::spawn(mappings::run(ctx.clone(), key, Leadership(Arc::new(|| Some(1)))));
         timeout_at(deadline(), host.called.notified()).await.unwrap();
+        if let Some(timeout_s) = requested_s {
+            let request = json!({"QueueUrl": "q.fifo", "ReceiptHandle": handle, "VisibilityTimeout": timeout_s});
+            node.invoke("sqs", "ChangeMessageVisibility", request).await.unwrap();
+        }
+        drop(paused);
         node.invoke("lambda", "DeleteEventSourceMapping", json!({"UUID": id})).await.unwrap();
         worker.await.unwrap().unwrap();
 
-        for (elapsed_ms, is_visible) in [(4_000, !is_lost), (80_000, true)] {
+        for elapsed_ms in [0, 4_000, 80_000, 900_000] {
             node.clock.advance_ms(elapsed_ms);
             let response = node.invoke("sqs", "ReceiveMessage", receive.clone()).await.unwrap();
-            assert_eq!(response["Messages"][0].is_object(), is_visible, "lost: {is_lost}, after {elapsed_ms} ms");
+            // Without a request, the visibility at once depends on how long the test has taken.
+            if elapsed_ms > 0 || requested_s.is_some() {
+                let case = format!("lost: {is_lost}, requested: {requested_s:?}, after {elapsed_ms} ms");
+                assert_eq!(response["Messages"][0].is_object(), elapsed_ms >= first_visible_ms, "{case}");
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ use breakwater_metrics::Unit;
 use breakwater_resources::queues::Hold;
 use breakwater_resources::{ResourceOperation, operation};
 use breakwater_sqs_store::{Action, Outcome, Receipt, ReceiptError};
+use breakwater_types::formats::DURABILITY;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -132,7 +133,9 @@ pub async fn hold(ctx: &Context, hold: Hold<'_>, deadline: Instant) -> Result<bo
     for handle in hold.receipt_handles {
         changes.push((parse_handle(&queue, handle)?, timeout_ms));
     }
-    match ctx.change(queue.reference(), Action::ChangeVisibility(changes), deadline).await? {
+    let action =
+        if ctx.formats.active() >= DURABILITY { Action::Hold(changes) } else { Action::ChangeVisibility(changes) };
+    match ctx.change(queue.reference(), action, deadline).await? {
         // A timeout of twelve hours can't be extended, but its message is still in flight.
         Outcome::Receipts(results) => Ok(results.iter().all(|it| matches!(it, Ok(()) | Err(ReceiptError::TooLong)))),
         _ => Err(unexpected_response()),

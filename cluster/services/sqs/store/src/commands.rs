@@ -13,6 +13,15 @@ pub struct QueueRef {
     pub is_fifo: bool,
 }
 
+/// An entry of the log. `C` is a [`Change`] or a reference to one. New fields go at the end of this, not of an [`Action`].
+#[derive(Serialize, Deserialize)]
+pub struct Command<C> {
+    pub unix_ms: i64,
+    pub change: C,
+    /// The active format, which determines the rules that all replicas apply. It is zero in entries of earlier builds.
+    pub format: u32,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// Changes with the same id take effect once.
@@ -43,6 +52,8 @@ pub enum Action {
     },
     /// Stores a checkpoint of the queue's account, if the stored one has this version.
     SetCheckpoint(Checkpoint),
+    /// Like `ChangeVisibility`, but it doesn't change a timeout that the consumer has set. From the format `DURABILITY`.
+    Hold(Vec<(Receipt, u32)>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The state machine, and what a node reads from its own replica.
 
-use crate::commands::{Change, Counts, QueueRef};
+use crate::commands::{Counts, QueueRef};
 use crate::internal::INTERNAL_ID_MIN;
 use crate::keys::Writer;
 use crate::state::State;
@@ -104,8 +104,7 @@ impl StateMachine for QueueMachine {
     }
 
     fn apply(&self, _at: Applying, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<Bytes, String> {
-        let (unix_ms, change): (i64, Change) = from_stored(command)?;
-        self.state.write().apply(unix_ms, change, &mut Writer { prefix, batch })
+        self.state.write().apply(from_stored(command)?, &mut Writer { prefix, batch })
     }
 
     fn applied(&self, _last_index: u64) {

@@ -20,6 +20,8 @@ pub struct Message {
     pub delay_ms: u32,
     /// None until it is received or moved, which keeps a long backlog small.
     pub history: Option<Box<History>>,
+    /// Whether its consumer has changed the visibility timeout since the latest receive. From the format `DURABILITY`.
+    pub has_consumer_timeout: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +54,10 @@ impl Message {
         self.history.get_or_insert_with(|| Box::new(History { body: sequence, visible_ms, ..History::default() }))
     }
 
+    fn turn(&self, sequence: u64) -> (i64, u32, u64) {
+        (self.visible_ms(), self.receives(), sequence)
+    }
+
     fn quota_bytes(&self) -> u64 {
         u64::from(self.body_bytes) + MESSAGE_OVERHEAD_BYTES
     }
@@ -74,6 +80,15 @@ pub struct Deduplication {
     pub expires_ms: i64,
 }
 
+/// Which group of a FIFO queue is next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// The one with the oldest message.
+    Sequence,
+    /// The one whose first message has been visible for the longest time, so a message that returns doesn't block others.
+    Turns,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct Queue {
     pub record: QueueRecord,
@@ -83,6 +98,8 @@ pub struct Queue {
     messages: BTreeMap<u64, Message>,
     /// The messages that a receive can begin with. In a FIFO queue, only the first of each group can.
     ready: BTreeSet<u64>,
+    /// Of a FIFO queue: the same messages, by [`Message::turn`].
+    turns: BTreeSet<(i64, u32, u64)>,
     /// Invisible messages, by the time when that ends.
     delayed: BTreeSet<(i64, u64)>,
     in_flight: BTreeSet<(i64, u64)>,
@@ -102,6 +119,7 @@ impl Queue {
             now_ms,
             messages: BTreeMap::new(),
             ready: BTreeSet::new(),
+            turns: BTreeSet::new(),
             delayed: BTreeSet::new(),
             in_flight: BTreeSet::new(),
             groups: BTreeSet::new(),
@@ -128,12 +146,28 @@ impl Queue {
         if was_received { &mut self.in_flight } else { &mut self.delayed }
     }
 
+    fn set_ready(&mut self, sequence: u64) {
+        self.ready.insert(sequence);
+        if self.is_fifo() {
+            self.turns.extend(self.messages.get(&sequence).map(|message| message.turn(sequence)));
+        }
+    }
+
+    fn unset_ready(&mut self, sequence: u64) {
+        if self.ready.remove(&sequence)
+            && self.is_fifo()
+            && let Some(message) = self.messages.get(&sequence)
+        {
+            self.turns.remove(&message.turn(sequence));
+        }
+    }
+
     pub fn advance_to(&mut self, now_ms: i64) {
         self.now_ms = now_ms;
         while let Some(sequence) = pop_due(&mut self.delayed, now_ms).or_else(|| pop_due(&mut self.in_flight, now_ms)) {
             if !self.is_fifo() || self.get(sequence).and_then(|message| self.first_of(message.group)) == Some(sequence)
             {
-                self.ready.insert(sequence);
+                self.set_ready(sequence);
             }
         }
     }
@@ -152,37 +186,40 @@ impl Queue {
             if let Some(first) = self.first_of(message.group) {
                 is_first = sequence < first;
                 if is_first {
-                    self.ready.remove(&first);
+                    self.unset_ready(first);
                 }
             }
             self.groups.insert((message.group, sequence));
         }
-        if message.visible_ms() > self.now_ms {
+        let is_visible = message.visible_ms() <= self.now_ms;
+        if !is_visible {
             self.timers_of(&message).insert((message.visible_ms(), sequence));
-        } else if is_first {
-            self.ready.insert(sequence);
         }
         self.messages.insert(sequence, message);
+        if is_visible && is_first {
+            self.set_ready(sequence);
+        }
     }
 
     pub fn remove(&mut self, sequence: u64) -> Option<Message> {
+        self.unset_ready(sequence);
         let message = self.messages.remove(&sequence)?;
         self.bytes -= message.quota_bytes();
-        self.ready.remove(&sequence);
         self.timers_of(&message).remove(&(message.visible_ms(), sequence));
         if self.groups.remove(&(message.group, sequence))
             && let Some(first) = self.first_of(message.group)
             && self.get(first).is_some_and(|next| next.visible_ms() <= self.now_ms)
         {
-            self.ready.insert(first);
+            self.set_ready(first);
         }
         Some(message)
     }
 
     /// Removes the next message to deliver. A FIFO queue continues with `group` while it can.
-    pub fn take_next(&mut self, group: Option<u64>) -> Option<(u64, Message)> {
+    pub fn take_next(&mut self, group: Option<u64>, order: Order) -> Option<(u64, Message)> {
         let of_group = group.and_then(|group| self.first_of(group)).filter(|first| self.ready.contains(first));
-        let sequence = of_group.or_else(|| self.ready.first().copied())?;
+        let in_turn = self.turns.first().filter(|_| order == Order::Turns).map(|(.., sequence)| *sequence);
+        let sequence = of_group.or(in_turn).or_else(|| self.ready.first().copied())?;
         Some((sequence, self.remove(sequence)?))
     }
 
@@ -221,6 +258,7 @@ impl Queue {
             self.garbage.push_back(std::mem::take(&mut self.messages));
         }
         self.ready.clear();
+        self.turns.clear();
         self.delayed.clear();
         self.in_flight.clear();
         self.groups.clear();

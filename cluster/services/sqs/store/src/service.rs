@@ -1,12 +1,13 @@
 //! Serves the requests of all control nodes on the group's leader.
 
-use crate::commands::{Action, Change, Counts, Delivery, Outcome, QueueRef};
+use crate::commands::{Action, Change, Command, Counts, Delivery, Outcome, QueueRef};
 use crate::keys::{self, BODY};
 use crate::machine::QueueMachine;
 use breakwater_resources::internal_queues::Checkpoint;
 use breakwater_resources::service_group::{AttemptError, GroupService, Leader, StateMachine};
 use breakwater_transport::Kind;
-use breakwater_types::{AccountId, GroupId, SharedClock, formats};
+use breakwater_types::formats::{self, Formats};
+use breakwater_types::{AccountId, GroupId, SharedClock};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub enum Response {
 pub struct QueueService {
     pub machine: Arc<QueueMachine>,
     pub clock: SharedClock,
+    pub formats: Arc<Formats>,
     /// The region's quota. An account may use half of it. Internal queues have further quotas.
     pub bytes_max: u64,
 }
@@ -91,7 +93,8 @@ impl GroupService for QueueService {
         if let Some(response) = self.decline(change, unix_ms) {
             return Ok(response);
         }
-        let deliveries = match leader.propose(&(unix_ms, change)).await? {
+        let command = Command { unix_ms, change, format: self.formats.active() };
+        let deliveries = match leader.propose(&command).await? {
             Outcome::Received(deliveries) => deliveries,
             outcome => return Ok(Response::Changed(outcome)),
         };

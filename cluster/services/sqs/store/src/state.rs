@@ -1,15 +1,17 @@
 //! What each command does to the queues.
 
 use crate::commands::{
-    Action, Change, Delivery, NewMessage, Outcome, QueueRef, Receipt, ReceiptError, Receive, Redrive, Redriven, Sent,
+    Action, Change, Command, Delivery, NewMessage, Outcome, QueueRef, Receipt, ReceiptError, Receive, Redrive,
+    Redriven, Sent,
 };
 use crate::keys::{self, BODY, CHECKPOINT, DEDUPLICATION, HEADER, MESSAGE, QUEUE, Writer};
-use crate::queue::{DEDUPLICATION_MS, Deduplication, History, Message, Queue, QueueRecord};
+use crate::queue::{DEDUPLICATION_MS, Deduplication, History, Message, Order, Queue, QueueRecord};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_resources::internal_queues::Checkpoint;
 use breakwater_resources::service_group::{KeyPrefix, Results, corrupt};
 use breakwater_storage::{Direction, Engine, KeyRange, StorageError};
 use breakwater_types::AccountId;
+use breakwater_types::formats::DURABILITY;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -22,6 +24,9 @@ const PURGE_INTERVAL_MS: i64 = 60_000;
 const CLOCK_LAG_MS_MAX: i64 = 300_000;
 /// The messages that one command removes or moves at most, so that it doesn't hold up the others.
 const STEPS_MAX: usize = 1_000;
+/// A sequence number is at least the time in milliseconds, shifted by this. So a group that has lost its latest commands,
+/// as after a restore, doesn't use their numbers again, and an old receipt can't name a new message.
+const SEQUENCE_BITS_PER_MS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
@@ -35,9 +40,23 @@ impl Header {
         Duration::from_millis(left_ms.try_into().unwrap_or(0))
     }
 
+    fn advance_sequence(&mut self) {
+        let now_ms = self.now_ms.clamp(0, i64::MAX >> SEQUENCE_BITS_PER_MS).unsigned_abs();
+        self.next_sequence = self.next_sequence.max(now_ms << SEQUENCE_BITS_PER_MS);
+    }
+
     pub fn is_far_ahead_of(&self, unix_ms: i64) -> bool {
         self.now_ms - unix_ms > CLOCK_LAG_MS_MAX
     }
+}
+
+/// What changes a visibility timeout.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setter {
+    Consumer,
+    Hold,
+    /// Before the format `DURABILITY`, both use the same action.
+    Unknown,
 }
 
 #[derive(Default)]
@@ -145,7 +164,8 @@ impl State {
     }
 
     /// Returns the encoded [`Outcome`].
-    pub fn apply(&mut self, unix_ms: i64, change: Change, writer: &mut Writer<'_>) -> Result<Bytes, String> {
+    pub fn apply(&mut self, command: Command<Change>, writer: &mut Writer<'_>) -> Result<Bytes, String> {
+        let Command { unix_ms, change, format } = command;
         let earlier = self.results.get(change.request).cloned();
         if let Some(result) = &earlier
             && !matches!(&change.action, Action::Receive(receive) if receive.is_attempt)
@@ -156,21 +176,27 @@ impl State {
             self.rewind_to(unix_ms, writer)?;
         }
         self.header.now_ms = self.header.now_ms.max(unix_ms);
+        let mut order = Order::Sequence;
+        if format >= DURABILITY {
+            self.header.advance_sequence();
+            order = Order::Turns;
+        }
         let mut queue = self.check_out(&change.queue, writer)?;
         let is_drop = matches!(change.action, Action::Drop);
         let outcome = match change.action {
             Action::Send(messages) => self.send(&mut queue, messages, writer)?,
             Action::Receive(receive) => match self.renew(&mut queue, &receive, earlier, writer)? {
                 Some(deliveries) => Outcome::Received(deliveries),
-                None => self.receive(&mut queue, &receive, writer)?,
+                None => self.receive(&mut queue, &receive, order, writer)?,
             },
             Action::Delete(receipts) => Outcome::Receipts(
                 receipts.into_iter().map(|receipt| self.delete(&mut queue, receipt, writer)).collect(),
             ),
             Action::ChangeVisibility(changes) => {
-                let each = |(receipt, timeout_ms)| self.change_visibility(&mut queue, receipt, timeout_ms, writer);
-                Outcome::Receipts(changes.into_iter().map(each).collect::<Result<_, _>>()?)
+                let setter = if format >= DURABILITY { Setter::Consumer } else { Setter::Unknown };
+                self.change_visibility(&mut queue, changes, setter, writer)?
             }
+            Action::Hold(changes) => self.change_visibility(&mut queue, changes, Setter::Hold, writer)?,
             Action::Purge => self.purge(&mut queue, writer)?,
             Action::Redrive(redrive) => self.redrive(&mut queue, &redrive, writer)?,
             Action::Collect { retention_ms } => {
@@ -210,7 +236,9 @@ impl State {
                 writer.put(DEDUPLICATION, &[queue.record.reference.id, sent.sequence], &deduplication)?;
                 queue.add_deduplication(deduplication);
             }
-            let message = Message { sent_ms: now_ms, group, body_bytes: body.len() as u32, delay_ms, history: None };
+            let body_bytes = body.len() as u32;
+            let message =
+                Message { sent_ms: now_ms, group, body_bytes, delay_ms, history: None, has_consumer_timeout: false };
             writer.put_body(sent.sequence, body);
             store(queue, sent.sequence, message, writer)?;
             results.push(sent);
@@ -218,7 +246,13 @@ impl State {
         Ok(Outcome::Sent(results))
     }
 
-    fn receive(&mut self, queue: &mut Queue, receive: &Receive, writer: &mut Writer<'_>) -> Result<Outcome, String> {
+    fn receive(
+        &mut self,
+        queue: &mut Queue,
+        receive: &Receive,
+        order: Order,
+        writer: &mut Writer<'_>,
+    ) -> Result<Outcome, String> {
         let now_ms = self.header.now_ms;
         // Internal messages that wait for a retry are in flight too, and must not block the others.
         let in_flight = if queue.record.reference.channel().is_some() { 0 } else { queue.in_flight() };
@@ -231,7 +265,7 @@ impl State {
         let mut steps = 0;
         while taken.len() < wanted
             && steps < STEPS_MAX
-            && let Some((sequence, mut message)) = queue.take_next(taken.last().map(|(_, last)| last.group))
+            && let Some((sequence, mut message)) = queue.take_next(taken.last().map(|(_, last)| last.group), order)
         {
             steps += 1;
             let dead_letters = receive.dead_letters.as_ref().filter(|policy| {
@@ -257,6 +291,7 @@ impl State {
         let mut deliveries = Vec::with_capacity(taken.len());
         for (sequence, mut message) in taken {
             let sent_ms = message.sent_ms;
+            message.has_consumer_timeout = false;
             let history = message.history_mut(sequence);
             history.receives = history.receives.saturating_add(1);
             history.received_ms = Some(now_ms);
@@ -299,7 +334,7 @@ impl State {
         }
         for delivery in &mut deliveries {
             delivery.visible_ms = now_ms + i64::from(receive.visibility_ms);
-            set_visibility(queue, delivery.receipt.sequence, delivery.visible_ms, writer)?;
+            set_visibility(queue, delivery.receipt.sequence, delivery.visible_ms, false, writer)?;
         }
         Ok(Some(deliveries))
     }
@@ -327,16 +362,25 @@ impl State {
     fn change_visibility(
         &self,
         queue: &mut Queue,
-        receipt: Receipt,
-        timeout_ms: u32,
+        changes: Vec<(Receipt, u32)>,
+        setter: Setter,
         writer: &mut Writer<'_>,
-    ) -> Result<Result<(), ReceiptError>, String> {
-        let visible_ms = self.header.now_ms + i64::from(timeout_ms);
-        match self.check_receipt(queue, receipt) {
-            Ok(received_ms) if visible_ms > received_ms + VISIBILITY_MS_MAX => Ok(Err(ReceiptError::TooLong)),
-            Ok(_) => set_visibility(queue, receipt.sequence, visible_ms, writer).map(Ok),
-            Err(error) => Ok(Err(error)),
+    ) -> Result<Outcome, String> {
+        let mut results = Vec::with_capacity(changes.len());
+        for (receipt, timeout_ms) in changes {
+            let visible_ms = self.header.now_ms + i64::from(timeout_ms);
+            let has_consumer_timeout = queue.get(receipt.sequence).is_some_and(|message| message.has_consumer_timeout);
+            results.push(match self.check_receipt(queue, receipt) {
+                Ok(_) if setter == Setter::Hold && has_consumer_timeout => Ok(()),
+                Ok(received_ms) if visible_ms > received_ms + VISIBILITY_MS_MAX => Err(ReceiptError::TooLong),
+                Ok(_) => {
+                    set_visibility(queue, receipt.sequence, visible_ms, setter == Setter::Consumer, writer)?;
+                    Ok(())
+                }
+                Err(error) => Err(error),
+            });
         }
+        Ok(Outcome::Receipts(results))
     }
 
     fn purge(&self, queue: &mut Queue, writer: &mut Writer<'_>) -> Result<Outcome, String> {
@@ -354,7 +398,7 @@ impl State {
         let moved = if task == redrive.task { moved } else { 0 };
         let mut result = Redriven { moved, is_exhausted: false, lacks_destination: false };
         for _ in 0..redrive.moved_max.saturating_sub(moved).min(STEPS_MAX as u64) {
-            let Some((sequence, mut message)) = queue.take_next(None) else {
+            let Some((sequence, mut message)) = queue.take_next(None, Order::Sequence) else {
                 result.is_exhausted = true;
                 break;
             };
@@ -406,9 +450,16 @@ pub(crate) fn erase(queue: &Queue, sequence: u64, message: &Message, writer: &mu
     writer.delete(BODY, &[message.body(sequence)]);
 }
 
-fn set_visibility(queue: &mut Queue, sequence: u64, visible_ms: i64, writer: &mut Writer<'_>) -> Result<(), String> {
+fn set_visibility(
+    queue: &mut Queue,
+    sequence: u64,
+    visible_ms: i64,
+    is_from_consumer: bool,
+    writer: &mut Writer<'_>,
+) -> Result<(), String> {
     let Some(mut message) = queue.remove(sequence) else { return Ok(()) };
     message.history_mut(sequence).visible_ms = visible_ms;
+    message.has_consumer_timeout = is_from_consumer;
     store(queue, sequence, message, writer)
 }
 

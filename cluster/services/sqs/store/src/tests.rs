@@ -1,13 +1,15 @@
 //! Commands against a store in memory.
 
+use crate::commands::Command;
 use crate::keys::{self, Writer};
 use crate::state::State;
 use crate::{Action, Change, DeadLetters, NewMessage, Outcome, QueueRef, Receipt, ReceiptError, Receive, Redrive};
-use breakwater_meta::records::from_stored;
+use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_resources::internal_queues::{Channel, Checkpoint};
 use breakwater_resources::service_group::KeyPrefix;
 use breakwater_storage::{Batch, Direction, Engine, KeyRange, MemoryEngine};
 use breakwater_types::GroupId;
+use breakwater_types::formats::DURABILITY;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -21,6 +23,8 @@ struct Replica {
     state: State,
     now_ms: i64,
     requests: u128,
+    /// Most tests use none, so that their sequence numbers count from zero.
+    format: u32,
 }
 
 fn prefix() -> KeyPrefix {
@@ -46,14 +50,14 @@ fn receipt(sequence: u64, receives: u32) -> Receipt {
 
 impl Replica {
     fn new() -> Replica {
-        Replica { store: MemoryEngine::new(1), state: State::default(), now_ms: 1, requests: 0 }
+        Replica { store: MemoryEngine::new(1), state: State::default(), now_ms: 1, requests: 0, format: 0 }
     }
 
     fn repeat(&mut self, id: u64, action: Action) -> Outcome {
         let mut batch = Batch::new();
         let change = Change { request: self.requests, queue: queue(id), action };
-        let result =
-            self.state.apply(self.now_ms, change, &mut Writer { prefix: &prefix(), batch: &mut batch }).unwrap();
+        let command = Command { unix_ms: self.now_ms, change, format: self.format };
+        let result = self.state.apply(command, &mut Writer { prefix: &prefix(), batch: &mut batch }).unwrap();
         self.store.write(&batch).unwrap();
         from_stored(&result).unwrap()
     }
@@ -108,6 +112,25 @@ fn timeouts_continue_after_a_clock_that_was_far_ahead_is_corrected() {
     replica.restart();
     replica.now_ms = 1_000;
     assert_eq!(replica.receive(FIFO, receive(10)), [0, 1]);
+}
+
+#[test]
+fn a_hold_does_not_replace_the_consumers_timeout_until_the_next_receive() {
+    let mut replica = Replica::new();
+    replica.send(FIFO, &[1, 2]);
+    replica.format = DURABILITY;
+    assert_eq!(replica.receive(FIFO, receive(10)), [0, 1]);
+    replica.apply(FIFO, Action::ChangeVisibility(vec![(receipt(0, 1), 5_000)]));
+    replica.restart();
+    for timeout_ms in [60_000, 0] {
+        let hold = Action::Hold(vec![(receipt(0, 1), timeout_ms), (receipt(1, 1), timeout_ms)]);
+        assert_eq!(replica.apply(FIFO, hold), Outcome::Receipts(vec![Ok(()), Ok(())]));
+    }
+    assert_eq!(replica.receive(FIFO, Receive { visibility_ms: 60_000, ..receive(10) }), [1]);
+    replica.now_ms += 5_000;
+    assert_eq!(replica.receive(FIFO, receive(10)), [0]);
+    replica.apply(FIFO, Action::Hold(vec![(receipt(0, 2), 0)]));
+    assert_eq!(replica.receive(FIFO, receive(10)), [0]);
 }
 
 #[test]
@@ -219,7 +242,8 @@ fn random_action(random: &mut StdRng, id: u64, receipts: &[Receipt]) -> Action {
 fn a_replica_that_restarts_decides_like_one_that_does_not_and_dropped_queues_leave_nothing() {
     for seed in 0..4 {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut replicas = [Replica::new(), Replica::new()];
+        let format = if seed % 2 == 0 { DURABILITY } else { 0 };
+        let mut replicas = [Replica { format, ..Replica::new() }, Replica { format, ..Replica::new() }];
         let mut receipts = Vec::new();
         for step in 0..1_500 {
             let id = random.random_range(0..4);
@@ -305,4 +329,36 @@ fn a_full_channel_blocks_neither_its_way_out_nor_other_accounts() {
     assert!(admits(None, own(Channel::Invocations, "function")));
     assert!(admits(None, own(Channel::Events, "another bus")));
     assert!(admits(Some(Channel::Events), to("000000000001", Channel::Deliveries, "busy")));
+}
+
+#[test]
+fn the_groups_of_a_fifo_queue_take_turns_also_after_a_restart() {
+    let mut replica = Replica { format: DURABILITY, ..Replica::new() };
+    replica.send(FIFO, &[0, 1, 0]);
+    let mut received = Vec::new();
+    for n in 0..6 {
+        received.extend(replica.receive(FIFO, Receive { visibility_ms: 0, ..receive(1) }));
+        replica.now_ms += n % 2;
+        replica.restart();
+    }
+    assert_eq!(received, [received[0], received[0] + 1].repeat(3));
+}
+
+#[test]
+fn a_receipt_from_before_a_restore_does_not_delete_a_new_message() {
+    let start_at = |now_ms| {
+        let mut replica = Replica { format: DURABILITY, now_ms, ..Replica::new() };
+        replica.send(STANDARD, &[0]);
+        (replica.receive(STANDARD, Receive { visibility_ms: 0, ..receive(1) })[0], replica)
+    };
+    let ((lost, _), (new, mut restored)) = (start_at(DAY_MS), start_at(DAY_MS + 1));
+    restored.apply(STANDARD, Action::Delete(vec![receipt(lost, 1)]));
+    assert_eq!(restored.receive(STANDARD, receive(1)), [new]);
+}
+
+#[test]
+fn an_entry_of_an_earlier_build_has_no_format() {
+    let change = Change { request: 1, queue: queue(FIFO), action: Action::Receive(receive(1)) };
+    let command: Command<Change> = from_stored(&to_stored(&(5_i64, change)).unwrap()).unwrap();
+    assert_eq!((command.unix_ms, command.format), (5, 0));
 }
