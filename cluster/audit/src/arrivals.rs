@@ -55,7 +55,7 @@ pub(crate) fn read(
     page(&*view, &prefix, known, account, after, bytes_max)
 }
 
-fn page(
+pub(crate) fn page(
     view: &dyn SnapshotView,
     prefix: &KeyPrefix,
     known: &parking_lot::RwLock<Segments>,
@@ -63,7 +63,13 @@ fn page(
     after: u64,
     bytes_max: usize,
 ) -> Result<Arrivals, StorageError> {
-    let mut page = Arrivals { up_to: after, ..Arrivals::default() };
+    let (first_kept, evicted) = {
+        let known = known.read();
+        (known.first(), known.evicted.get(account).copied().unwrap_or(0))
+    };
+    let mut page = Arrivals { up_to: after, lost: after != 0 && after < evicted, ..Arrivals::default() };
+    // A later gap is an eviction, which concerns only one account.
+    let is_loss = |last: u64, next: u64| last != 0 && last + 1 < next.min(first_kept);
     let range = KeyRange::new(
         prefix.key(&segments::arrival_key(after.saturating_add(1))),
         prefix.key(&segments::arrivals_end()),
@@ -81,7 +87,7 @@ fn page(
         if block::is_block(&value) {
             let head = block::head(&value).map_err(|e| corrupt(&e))?;
             let first = (number + 1).checked_sub(head.events()).ok_or_else(|| corrupt("a block's number"))?;
-            page.lost |= first > page.up_to + 1 && page.up_to != 0;
+            page.lost |= is_loss(page.up_to, first);
             // A page may have ended within it.
             let seen = (page.up_to + 1).saturating_sub(first);
             page.up_to = number;
@@ -104,7 +110,7 @@ fn page(
             continue;
         }
         looked_at += 1;
-        page.lost |= number != page.up_to + 1 && page.up_to != 0;
+        page.lost |= is_loss(page.up_to, number);
         page.up_to = number;
         if segments::account_of(&value) != Some(account.as_str().as_bytes()) {
             continue;

@@ -18,6 +18,7 @@ mod arrivals;
 mod block;
 mod courier;
 mod data_events;
+mod eviction;
 mod lookup;
 mod machine;
 pub mod outbox;

@@ -160,7 +160,7 @@ impl Lookup {
         self.page(&*view, &prefix, known)
     }
 
-    fn page(
+    pub(crate) fn page(
         &self,
         view: &dyn SnapshotView,
         prefix: &KeyPrefix,

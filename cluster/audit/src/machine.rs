@@ -1,6 +1,7 @@
 //! The audit group's state. Since format 4 it knows the order in which events came ([`crate::segments`]); those of
 //! before lie by day, account, time and id. Since format 7 spools send blocks, which are kept as they are.
 
+use crate::eviction::Eviction;
 use crate::segments::{self, Segment, Segments, Source, segment_key};
 use crate::{Category, block};
 use breakwater_aws::Event;
@@ -20,7 +21,7 @@ const KEY_BYTES: usize = 1 + 4 + 12 + 8 + 16 + 1;
 /// The first byte of what only nodes of format 4 know.
 const FORMAT: u8 = 4;
 /// What an event takes beside its record, about: its keys and what it is found by.
-const OVERHEAD_BYTES: usize = 256;
+pub(crate) const OVERHEAD_BYTES: usize = 256;
 /// A spool that has sent nothing for so long has ended, or has nothing left that was sent before.
 const SOURCE_KNOWN_MS: i64 = 400 * DAY_MS;
 
@@ -31,6 +32,8 @@ pub(crate) enum Command {
     Keep { category: Category, now_ms: i64, events: Vec<Event> },
     /// Segments before this one are gone.
     Forget { before: u64 },
+    /// From format 10 on.
+    Evict(Eviction),
 }
 
 /// `4 | postcard`.
@@ -196,6 +199,27 @@ impl AuditMachine {
         batch.put(prefix.key(&segment_key(segment)), to_stored(now)?);
         Ok(head.last)
     }
+
+    fn evict(&self, eviction: Eviction, prefix: &KeyPrefix, batch: &mut Batch) -> Result<(), String> {
+        let Eviction { segment: number, bytes_before, bytes_after, account, up_to, writes } = eviction;
+        let mut known = self.segments.write();
+        let Some(segment) = known.all.get_mut(&number).filter(|segment| segment.bytes == bytes_before) else {
+            return Ok(());
+        };
+        segment.bytes = bytes_after;
+        batch.put(prefix.key(&segment_key(number)), to_stored(&*segment)?);
+        for (key, value) in writes {
+            if let Some(value) = value {
+                batch.put(prefix.key(&key), value);
+            } else {
+                batch.delete(prefix.key(&key));
+            }
+        }
+        let key = [&[segments::KIND_EVICTED], account.as_str().as_bytes()].concat();
+        batch.put(prefix.key(&key), to_stored(&(&account, up_to))?);
+        known.evicted.insert(account, up_to);
+        Ok(())
+    }
 }
 
 impl StateMachine for AuditMachine {
@@ -218,6 +242,10 @@ impl StateMachine for AuditMachine {
             let (stored, value) = found?;
             let id = stored.last_chunk::<16>().ok_or_else(|| corrupt("a spool's key".to_owned()))?;
             known.sources.insert(*id, from_stored(&value).map_err(corrupt)?);
+        }
+        for found in store.scan(KeyRange::prefix(&prefix.key(&[segments::KIND_EVICTED])), Direction::Forward)? {
+            let (account, up_to) = from_stored(&found?.1).map_err(corrupt)?;
+            known.evicted.insert(account, up_to);
         }
         let older = KeyRange::new(prefix.key(&[KIND_EVENT]), prefix.key(&[KIND_EVENT + 1]));
         known.older = store.scan(older, Direction::Forward)?.next().transpose()?.is_some();
@@ -247,6 +275,7 @@ impl StateMachine for AuditMachine {
                     tracing::error!(before, "no segment of audit events would be left");
                 }
             }
+            Some(Command::Evict(eviction)) => self.evict(eviction, prefix, batch)?,
             None => {
                 for event in from_stored::<Vec<Event>>(command)? {
                     batch.put(prefix.key(&key(&event)), to_stored(&event)?);

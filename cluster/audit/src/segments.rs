@@ -4,8 +4,8 @@
 //! Since format 7 most come in blocks. A block lies under the arrival number of its last event, and each account of whose
 //! management it tells has an entry that names it. Single events, as those of the outbox, go on to lie by themselves.
 //!
-//! A segment ends when it is full or a day old. What is too old, or too much, goes by whole segments: nobody looks at
-//! its events. Every event has an arrival number, which is never used again.
+//! A segment ends when it is full or a day old. What is too old goes by whole segments; for the size limit, see
+//! [`crate::eviction`]. Every event has an arrival number, which is never used again.
 
 use crate::Category;
 use breakwater_types::AccountId;
@@ -17,6 +17,8 @@ const KIND_PLACED: u8 = 3;
 const KIND_ARRIVAL: u8 = 4;
 const KIND_BLOCK: u8 = 5;
 pub(crate) const KIND_SOURCE: u8 = 6;
+/// The key continues with an account.
+pub(crate) const KIND_EVICTED: u8 = 7;
 
 /// `kind | segment (8) | category | account (12) | ms (8) | id (16) | done`.
 pub(crate) const PLACED_BYTES: usize = 1 + 8 + 1 + 12 + 8 + 16 + 1;
@@ -63,6 +65,8 @@ pub(crate) struct Segments {
     /// Whether there are events of before format 4.
     pub(crate) older: bool,
     pub(crate) sources: HashMap<[u8; 16], Source>,
+    /// The arrival number up to which an account's events were evicted.
+    pub(crate) evicted: HashMap<AccountId, u64>,
 }
 
 pub(crate) fn segment_key(number: u64) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! The group's side: takes events from all nodes, and from the control store's outbox.
 
 use crate::arrivals::{self, Arrivals};
+use crate::eviction::{Planner, Reader};
 use crate::lookup::{Lookup, Page, RETENTION_MS};
 use crate::machine::{AuditMachine, Command, before_day, day, from_format_4, keep_block, to_format_4};
 use crate::segments::{self, Segments};
@@ -13,7 +14,7 @@ use breakwater_meta::records::{from_message, from_stored, to_stored};
 use breakwater_meta::{MetaClient, Mirror, Op, Txn};
 use breakwater_storage::{KeyRange, StorageError};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
-use breakwater_types::formats::{Formats, TRAILS};
+use breakwater_types::formats::{DURABILITY, Formats, TRAILS};
 use breakwater_types::{AccountId, GroupId, NodeKind, NodeName, RaftNodeId, SharedClock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -239,6 +240,37 @@ impl AuditService {
         }
     }
 
+    /// Evicts events until the rest fits the limit.
+    async fn make_room(&self, planner: &mut Planner, bytes_max: u64) -> Result<(), String> {
+        loop {
+            let (group, known) = self.known().map_err(|e| e.to_string())?.clone();
+            // The sizes are read before the events, so an eviction of a stale state doesn't apply.
+            let segments = known.read().all.clone();
+            let (mut moved, delivered) = (std::mem::take(planner), self.delivered.load(Ordering::Relaxed));
+            let planning = tokio::task::spawn_blocking(move || {
+                let prefix = group.prefix();
+                let view = group.store().snapshot().map_err(|e| e.to_string())?;
+                let commands = moved.plan(&Reader { view: &*view, prefix }, &segments, bytes_max, delivered)?;
+                if group.prefix() == prefix {
+                    Ok((moved, commands))
+                } else {
+                    Err("the replica was replaced".to_owned())
+                }
+            });
+            let commands;
+            (*planner, commands) = planning.await.map_err(|e| e.to_string())??;
+            if commands.is_empty() {
+                return Ok(());
+            }
+            for command in &commands {
+                match self.tell(to_format_4(command)?.into()).await {
+                    Reply::Kept => {}
+                    reply => return Err(format!("{reply:?}")),
+                }
+            }
+        }
+    }
+
     /// Forgets events that are too old or too many, where this node leads the group, and removes what is forgotten from
     /// this replica; for ever. What is left of it isn't shown either. Nothing is too old for a clock that may be wrong:
     /// one whose time doesn't follow on the events', and that hasn't run steadily for long.
@@ -246,6 +278,7 @@ impl AuditService {
     pub async fn tidy(self: Arc<Self>, bytes_max: u64) {
         let mut clock = Steadiness::default();
         let mut gone = None;
+        let mut planner = Planner::default();
         loop {
             tokio::time::sleep(TIDY_EVERY).await;
             let now_ms = self.clock.unix_ms();
@@ -253,7 +286,15 @@ impl AuditService {
             let Some((group, segments)) = self.group.get().cloned() else { continue };
             let is_right = is_steady || segments.read().run_on_to(now_ms);
             let oldest_ms = if is_right { now_ms - RETENTION_MS } else { 0 };
-            let stays = segments.read().first_to_stay(oldest_ms, bytes_max, self.delivered.load(Ordering::Relaxed));
+            let evicts = self.formats.active() >= DURABILITY;
+            if evicts
+                && group.is_leader()
+                && let Err(error) = self.make_room(&mut planner, bytes_max).await
+            {
+                tracing::warn!(error, "failed to evict audit events, will retry");
+            }
+            let shared_max = if evicts { u64::MAX } else { bytes_max };
+            let stays = segments.read().first_to_stay(oldest_ms, shared_max, self.delivered.load(Ordering::Relaxed));
             if let Some(before) = stays.filter(|_| group.is_leader()) {
                 match to_format_4(&Command::Forget { before }) {
                     Ok(command) => match self.tell(command.into()).await {
