@@ -111,6 +111,7 @@ pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), IdentityError> {
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
         file.write_all(bytes)?;
+        crate::parity::attach(&file, bytes);
         file.sync_all()?;
         fs::rename(&part, path)?;
         match path.parent() {

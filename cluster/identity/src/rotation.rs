@@ -100,7 +100,7 @@ impl Joining {
             let Some(own) = own.as_ref().filter(|own| rules.issuers.first() == Some(own)) else { return true };
             if rules.issuers.len() > 1
                 && credentials.identity().kind != NodeKind::Agent
-                && let Err(error) = fs::write(self.dir.join(ISSUER), own)
+                && let Err(error) = write_secret(&self.dir.join(ISSUER), own.as_ref())
             {
                 tracing::warn!(%error, "failed to record the certificate's issuer, will retry");
             }

@@ -33,6 +33,7 @@ use tokio::time::Instant;
 
 /// How long another process may keep the agent's port, as an agent before this one that is still ending.
 const PORT_WAIT: Duration = Duration::from_secs(10);
+const SCRUB_INTERVAL: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 type Settings = (Common, ServiceSettings, Metadata, NodeKind, HostCommands);
@@ -53,6 +54,13 @@ async fn serve(pages: &Pages, address: SocketAddr) -> Result<()> {
             }
             served => return served.map(drop).with_context(|| format!("listening on {address}")),
         }
+    }
+}
+
+async fn scrub_identity(folder: PathBuf) {
+    loop {
+        tokio::time::sleep(SCRUB_INTERVAL).await;
+        breakwater_identity::repair_folder(&folder);
     }
 }
 
@@ -86,10 +94,12 @@ fn run_on_host((common, service, metadata, kind, commands): Settings, mut entere
             return Ok(());
         }
         let joined = entered.map(|entered| entered.host);
+        breakwater_identity::repair_folder(&common.identity_dir);
+        tokio::spawn(scrub_identity(common.identity_dir.clone()));
         let pages = Pages::new(json!({"name": common.name, "kind": "agent", "zone": common.zone}));
         pages.register(|registry| registry.register_collector(Box::new(host::Host::new(&common.data_dir))));
         tokio::spawn(log_rotation::run(service.log_dir.clone()));
-        let service = Arc::new(Service::new(service, &common.run_dir));
+        let service = Arc::new(Service::new(service, &common.run_dir, &common.identity_dir));
         pages.register(|registry| service.register(registry));
         pages.set_status({
             let (service, data_dir) = (service.clone(), common.data_dir.clone());

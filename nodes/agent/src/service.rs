@@ -57,6 +57,7 @@ struct State {
 pub struct Service {
     settings: ServiceSettings,
     pid_file: PathBuf,
+    identity_dir: PathBuf,
     markers: CrashMarkers,
     wanted: watch::Sender<bool>,
     state: Mutex<State>,
@@ -99,9 +100,10 @@ pub fn send(pid: u32, signal: Signal) {
 }
 
 impl Service {
-    pub fn new(settings: ServiceSettings, run_dir: &Path) -> Self {
+    pub fn new(settings: ServiceSettings, run_dir: &Path, identity_dir: &Path) -> Self {
         Service {
             settings,
+            identity_dir: identity_dir.to_owned(),
             pid_file: run_dir.join("node.pid"),
             markers: CrashMarkers::new(run_dir),
             wanted: watch::Sender::new(true),
@@ -158,6 +160,7 @@ impl Service {
             fs::OpenOptions::new().create(true).append(true).open(&path)?
         };
         self.markers.prepare_start();
+        breakwater_identity::repair_folder(&self.identity_dir);
         let child = command
             .arg("--config")
             .arg(&self.settings.config)

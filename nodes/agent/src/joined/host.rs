@@ -79,6 +79,7 @@ impl Host {
         }
         let lock = File::create(settings.run_dir().join("agent.lock"))?;
         ensure!(lock.try_lock().is_ok(), "another agent is using {}", dir.display());
+        breakwater_identity::repair_folder(&settings.identity_dir());
         let path = settings.identity_dir().join(FILE);
         let read = || serde_json::from_slice::<Stored>(&fs::read(&path)?).ok().context("it is damaged");
         let stored =

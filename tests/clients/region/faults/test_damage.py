@@ -1,4 +1,4 @@
-"""A host's Raft stores are damaged or rolled back. Clients get right answers, and the region repairs itself."""
+"""A host's files are damaged or rolled back. Clients get right answers, and the region repairs itself."""
 
 import os
 import random
@@ -9,10 +9,11 @@ import pytest
 from botocore.exceptions import ClientError
 from own_region import OwnRegion, all_keys, create, load, retried, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.no_retry, pytest.mark.uses("dynamodb")]
+pytestmark = [pytest.mark.slow, pytest.mark.no_retry, pytest.mark.uses("dynamodb", "kms", "s3", "secretsmanager")]
 
 KEYS = {f"key-{n}" for n in range(100)}
-SEEDS = range(1, 21 if os.environ.get("BREAKWATER_LONG") else 5)
+SEEDS = range(1, 41 if os.environ.get("BREAKWATER_LONG") else 5)
+OBJECTS = {"small": b"in a pack", "large": random.Random(0).randbytes(1 << 20)}
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +23,10 @@ def region():
         region.up("--partitions-min", "1")
         create(region.dynamodb(), "kept")
         load(region.dynamodb(), "kept", KEYS)
+        region.client("secretsmanager").create_secret(Name="kept", SecretString="value")
+        region.client("s3").create_bucket(Bucket="kept")
+        for key, body in OBJECTS.items():
+            region.client("s3").put_object(Bucket="kept", Key=key, Body=body)
         yield region
     finally:
         region.down()
@@ -58,19 +63,64 @@ def assert_has_everything(region, host, keys):
     wait_for(f"{host} has all items", lambda: retried(own_keys) >= keys)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_flipped_bit_in_any_file_of_a_store_is_repaired(region, seed):
-    dice = random.Random(seed)
-    host = f"{dice.choice(['dynamo', 'control'])}-node-{dice.choice('abc')}1"
-    region.chaos("kill", host)
-    data = folder(region, host) / "data"
-    files = [*(data / "log").rglob("*"), *(data / "state").rglob("*"), data / "member", folder(region, host) / "identity/incarnation"]
-    flip_bit(dice.choice(sorted(path for path in files if path.is_file() and path.read_bytes().strip(b"\0"))), dice)
-    region.chaos("start", host)
+def files_in(path):
+    return sorted(file for file in path.rglob("*") if file.is_file() and file.read_bytes().strip(b"\0"))
+
+
+def assert_serves_everything(region):
     assert all_keys(region.dynamodb(), "kept") >= KEYS
+    assert retried(lambda: region.client("secretsmanager").get_secret_value(SecretId="kept"))["SecretString"] == "value"
+    for key, body in OBJECTS.items():
+        assert retried(lambda key=key: region.client("s3").get_object(Bucket="kept", Key=key)["Body"].read()) == body
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_flipped_bit_in_any_file_of_any_host_is_repaired(region, seed):
+    dice = random.Random(seed)
+    # Most files are those of stores.
+    kinds = 4 * ["dynamo", "control"] + ["kms", "sql", "cache", "dax", "compute"]
+    host = f"{dice.choice(kinds)}-node-{dice.choice('abc')}1"
+    region.chaos("kill", host)
+    flip_bit(dice.choice([path for path in files_in(folder(region, host)) if path.suffix != ".log"]), dice)
+    region.chaos("start", host)
+    assert_serves_everything(region)
     wait_for_three_copies(region)
     if host.startswith("dynamo"):
         assert_has_everything(region, host, KEYS)
+
+
+@pytest.mark.parametrize("host", ["control-node-a1", "dynamo-node-b1", "kms-node-c1", "edge"])
+def test_a_flipped_bit_in_each_key_and_setting_is_repaired(region, host):
+    dice = random.Random(host)
+    region.chaos("kill", host)
+    keys = {path: path.read_bytes() for path in files_in(folder(region, host) / "identity") if path.name != "incarnation"}
+    for path in [*keys, *folder(region, host).glob("*.toml")]:
+        flip_bit(path, dice)
+    region.chaos("start", host)
+    wait_for_three_copies(region)
+    assert_serves_everything(region)
+    # A node renews its certificate when it starts.
+    assert [path.name for path, intact in keys.items() if path.stem != "node" and path.read_bytes() != intact] == []
+
+
+def test_a_kms_node_that_was_rolled_back_serves_later_keys(region, tmp_path):
+    host, others = "kms-node-a1", ["kms-node-b1", "kms-node-c1"]
+    shutil.copytree(folder(region, host) / "identity", tmp_path / "identity")
+    kms = region.client("kms")
+    key = kms.create_key()["KeyMetadata"]["KeyId"]
+    ciphertext = kms.encrypt(KeyId=key, Plaintext=b"text")["CiphertextBlob"]
+    region.chaos("kill", host)
+    shutil.rmtree(folder(region, host) / "identity")
+    shutil.move(tmp_path / "identity", folder(region, host))
+    region.chaos("start", host)
+    region.wait_whole()
+    for other in others:
+        region.chaos("kill", other)
+    try:
+        assert retried(lambda: kms.decrypt(CiphertextBlob=ciphertext))["Plaintext"] == b"text"
+    finally:
+        for other in others:
+            region.chaos("start", other)
 
 
 def test_a_data_node_that_was_rolled_back_rejoins_as_a_new_member(region, tmp_path):
