@@ -2,7 +2,7 @@
 
 use crate::archive;
 use crate::context::Context;
-use crate::tasks::{LOG_EXPORTS, ids_in_use};
+use crate::tasks::{ANNOUNCED, LOG_EXPORTS, ids_in_use};
 use breakwater_meta::Op;
 use breakwater_resources::TaskError;
 use breakwater_resources::account_cleanup::{AccountCleanup, Purge, blob_key};
@@ -68,7 +68,14 @@ impl RdsCleanup {
 
 impl AccountCleanup for RdsCleanup {
     fn own_prefixes(&self) -> Vec<Vec<u8>> {
-        vec![PREFIX.into(), BACKUPS.into(), ARCHIVES.into(), LOG_EXPORTS.into(), blob_key(archive::PREFIX)]
+        vec![
+            PREFIX.into(),
+            BACKUPS.into(),
+            ARCHIVES.into(),
+            LOG_EXPORTS.into(),
+            ANNOUNCED.into(),
+            blob_key(archive::PREFIX),
+        ]
     }
 
     /// If it is interrupted between a record and its pieces, `rds.expire_backups` removes them within a minute.

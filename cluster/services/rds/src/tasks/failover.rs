@@ -5,7 +5,7 @@ use super::{DATABASE_POINT, deadline};
 use crate::events::{self, event_ops};
 use crate::health::{FaultDebouncer, Server, observe};
 use crate::hosts::Host;
-use crate::instances::owner_of;
+use crate::instances::{is_creating, owner_of};
 use crate::outages::{self, Observed};
 use crate::prelude::*;
 use breakwater_failover::{Decision, DecisionDebouncer, Group, HostReports, ServerState, decide};
@@ -14,12 +14,19 @@ use breakwater_outages::{EndpointRecord, HostState};
 use breakwater_resources::{Pass, Task, TaskError};
 use breakwater_sql_contract::{BackupRecord, BackupState, FaultKind, PREFIX, Role, backup_key, key, number_key};
 use breakwater_types::NodeName;
-use breakwater_types::formats::RECOVERY;
+use breakwater_types::formats::{DURABILITY, RECOVERY};
 
 /// The interval while the region has no databases.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// While a primary is being started, a decision must be the same in this many consecutive polls.
 const STARTING_POLLS_MIN: u32 = 20;
+
+/// Each database's record as of its latest events, from which the next leader continues.
+pub const ANNOUNCED: &[u8] = b"engines/sql-announced/";
+
+fn announced_key(id: &str) -> Vec<u8> {
+    [ANNOUNCED, id.as_bytes()].concat()
+}
 
 pub struct Failover(pub Arc<Context>);
 
@@ -46,6 +53,8 @@ struct History {
     faults: FaultDebouncer,
     /// The record up to which events have been published.
     previous: Option<DatabaseRecord>,
+    /// The record under [`ANNOUNCED`] has been read.
+    is_loaded: bool,
     promoting_since: Option<Instant>,
     /// In rehearsal mode, `previous` shows a promotion that has already finished.
     is_promotion_over: bool,
@@ -112,7 +121,8 @@ impl Task for Failover {
         for database in pass.decode_all::<DatabaseRecord>(&entries) {
             let (key, revision) = (database.key.clone(), database.revision);
             let mut history = previous.remove(&key).unwrap_or_else(|| History {
-                previous: has_listed.then(|| events::initial_state(&database.record)),
+                previous: (*has_listed || is_creating(&database.record))
+                    .then(|| events::initial_state(&database.record)),
                 ..History::default()
             });
             pass.process(DATABASE_POINT, (&key, revision), reconcile(ctx, reports, &mut history, database)).await;
@@ -130,6 +140,10 @@ async fn reconcile(
     mut database: Versioned<DatabaseRecord>,
 ) -> Result<(), TaskError> {
     let record = &mut database.record;
+    if !history.is_loaded {
+        history.previous = ctx.read(&announced_key(&record.id)).await?.or(history.previous.take());
+        history.is_loaded = true;
+    }
     let endpoint = reconcile_outage(ctx, reports, record).await?;
     let delayed = outages::for_events(record, endpoint.as_ref(), history.previous.as_ref());
     // A second failover during an outage must not look like the cancellation of the first.
@@ -203,14 +217,17 @@ async fn publish_events(ctx: &Context, history: &mut History, record: &DatabaseR
     }
     let since = history.promoting_since;
     let promoting_since = record.group.is_promoting.then(|| since.unwrap_or_else(Instant::now));
+    let mut ops = Vec::new();
     if let (Some(previous), Some((scope, instance))) = (&history.previous, owner_of(record)) {
-        let mut ops = Vec::new();
         for event in events::between(previous, record, since.map(|since| since.elapsed().as_millis())) {
             ops.extend(event_ops(ctx, &scope, instance, event, deadline()).await?);
         }
-        if !ops.is_empty() {
-            ctx.write(vec![], ops).await?;
-        }
+    }
+    if ctx.formats.active() >= DURABILITY {
+        ops.push(put(announced_key(&record.id), record)?);
+    }
+    if !ops.is_empty() {
+        ctx.write(vec![], ops).await?;
     }
     (history.previous, history.promoting_since) = (Some(record.clone()), promoting_since);
     Ok(())
@@ -223,7 +240,7 @@ async fn delete_records(ctx: &Context, database: &Versioned<DatabaseRecord>) -> 
         ctx.keys.retire_grants(&encryption.account, &encryption.key_arn, &record.id, deadline()).await?;
     }
     let mut ops = vec![database.delete(), Op::Delete { key: number_key(record.number) }];
-    ops.push(Op::Delete { key: super::export_logs::progress_key(&record.id) });
+    ops.extend([super::export_logs::progress_key(&record.id), announced_key(&record.id)].map(|key| Op::Delete { key }));
     // A recreated account may have another instance of the same name.
     if ctx.read::<InstanceRecord>(&record.owner).await?.is_some_and(|instance| instance.id == record.id) {
         ops.push(Op::Delete { key: record.owner.clone() });

@@ -17,7 +17,7 @@ pub use copy_backups::CopyBackups;
 pub use expire_backups::{ExpireBackups, ids_in_use};
 pub use export_logs::{ExportLogs, LOG_EXPORTS};
 pub use external_replication::ExternalReplication;
-pub use failover::Failover;
+pub use failover::{ANNOUNCED, Failover};
 pub use key_access::KeyAccess;
 pub use maintenance::Maintenance;
 pub use orphans::Orphans;
