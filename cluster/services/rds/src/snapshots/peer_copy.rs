@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 /// This leaves part of a call's deadline for the rest of its work.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
-/// For this long after a copy was requested, it waits for a source that is unreachable.
+/// A copy waits this long for a source that is unreachable.
 const RETRY_MS_MAX: i64 = 3_600_000;
 
 /// The snapshot comes last, so that it may get fields at its end.
@@ -148,11 +148,35 @@ impl Context {
     }
 }
 
-/// Turns the error of a call to the source into a refusal once the copy is too old for retries. The copy then fails.
-fn final_if_overdue(error: AwsError, copy_age_ms: i64) -> AwsError {
-    match is_refusal(&error) || copy_age_ms < RETRY_MS_MAX {
-        true => error,
-        false => invalid_snapshot_state(format!("The source is unavailable an hour after the copy began: {error}")),
+/// The call to a copy's source that is failing. Each attempt starts from the beginning, so a success of an earlier call
+/// doesn't end the outage.
+#[derive(Default)]
+pub struct Outage {
+    /// None for the snapshot's description.
+    piece: Option<u32>,
+    since_unix_ms: Option<i64>,
+}
+
+impl Outage {
+    /// Turns an error into a refusal once the same call has failed for too long. The copy then fails.
+    fn check<T>(&mut self, piece: Option<u32>, result: Result<T, AwsError>, now_unix_ms: i64) -> Result<T, AwsError> {
+        let is_same_call = self.piece == piece;
+        match result {
+            Err(error) if !is_refusal(&error) => {
+                let since_unix_ms = self.since_unix_ms.filter(|_| is_same_call).unwrap_or(now_unix_ms);
+                *self = Outage { piece, since_unix_ms: Some(since_unix_ms) };
+                if now_unix_ms - since_unix_ms < RETRY_MS_MAX {
+                    return Err(error);
+                }
+                Err(invalid_snapshot_state(format!("The source has been unavailable for an hour: {error}")))
+            }
+            result => {
+                if is_same_call {
+                    self.since_unix_ms = None;
+                }
+                result
+            }
+        }
     }
 }
 
@@ -162,17 +186,17 @@ pub async fn fetch(
     leadership: &Leadership,
     backup: &BackupRecord,
     arn: &str,
+    outage: &mut Outage,
 ) -> Result<CompleteBackup, TaskError> {
     let owner = backup.owners.first().map(Vec::as_slice).unwrap_or_default();
     let copy = ctx.read::<SnapshotRecord>(owner).await?.filter(|snapshot| snapshot.backup == backup.id);
-    let requested_ms = copy.map(|copy| copy.created_unix_ms);
-    let (Some(requested_ms), Some(Scope { account, .. }), Some((from, _)), Some(source_backup)) =
-        (requested_ms, breakwater_resources::vpcs::scope_of(owner), arns::parse(SNAPSHOT, arn), &backup.copy_of)
+    let (Some(_), Some(Scope { account, .. }), Some((from, _)), Some(source_backup)) =
+        (copy, breakwater_resources::vpcs::scope_of(owner), arns::parse(SNAPSHOT, arn), &backup.copy_of)
     else {
         return Err(invalid_snapshot_state("the copy was deleted").into());
     };
-    let from_source = |error: AwsError| final_if_overdue(error, ctx.clock.unix_ms() - requested_ms);
-    let source = ctx.peer_snapshot(&account, arn).await.map_err(from_source)?;
+    let result = ctx.peer_snapshot(&account, arn).await;
+    let source = outage.check(None, result, ctx.clock.unix_ms())?;
     let to = CompleteBackup { pieces: backup_pieces(&backup.id), ..source.backup };
     let key = match &backup.encryption {
         Some(encryption) => Some(ctx.backup_key(encryption, deadline()).await?),
@@ -184,8 +208,8 @@ pub async fn fetch(
         }
         let (account, arn, name) = (account.clone(), arn.to_owned(), to.piece_name(number));
         let request = PeerRequest::ReadPiece { account, arn, backup: source_backup.clone(), number };
-        let mut piece: Bytes =
-            ctx.call_region(&from.region, request, Instant::now() + PIECE_TIMEOUT).await.map_err(from_source)?;
+        let result = ctx.call_region(&from.region, request, Instant::now() + PIECE_TIMEOUT).await;
+        let mut piece: Bytes = outage.check(Some(number), result, ctx.clock.unix_ms())?;
         if let Some(key) = key.clone() {
             let bound_name = name.clone();
             let sealed = spawn_blocking(move || key.seal(&bound_name, piece.to_vec())).await;
@@ -201,8 +225,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_waits_for_an_unreachable_source_for_an_hour() {
-        let fails = |age_ms| is_refusal(&final_if_overdue(AwsError::unavailable("connection refused"), age_ms));
-        assert_eq!([0, RETRY_MS_MAX - 1, RETRY_MS_MAX].map(fails), [false, false, true]);
+    fn a_copy_fails_only_after_a_call_has_failed_for_an_hour() {
+        let mut outage = Outage::default();
+        let mut is_final = |piece: Option<u32>, succeeds: bool, minutes: i64| {
+            let result = if succeeds { Ok(()) } else { Err(AwsError::unavailable("connection refused")) };
+            outage.check(piece, result, minutes * 60_000).is_err_and(|error| is_refusal(&error))
+        };
+        // Each of these failures is the first since a success.
+        assert!(!is_final(None, false, 100));
+        assert!(!is_final(None, true, 101));
+        assert!(!is_final(None, false, 200));
+        assert!(!is_final(Some(7), false, 300));
+        // Repeating the earlier calls is no progress.
+        assert!(!is_final(None, true, 301));
+        assert!(!is_final(Some(7), false, 359));
+        assert!(is_final(Some(7), false, 360));
     }
 }

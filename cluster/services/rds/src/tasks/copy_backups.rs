@@ -6,10 +6,11 @@ use super::{BACKUP_POINT, deadline};
 use crate::archive;
 use crate::arns;
 use crate::prelude::*;
-use crate::snapshots::peer_copy;
+use crate::snapshots::peer_copy::{self, Outage};
 use breakwater_meta::Mirror;
 use breakwater_resources::{Leadership, Pass, Task, TaskError};
 use breakwater_sql_contract::{BACKUPS, BackupRecord, BackupState, CompleteBackup, backup_key, backup_pieces};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 /// Each copy holds a piece in memory. Further ones wait. The limit is per source region, so that copies from an
@@ -22,23 +23,31 @@ pub struct CopyBackups {
     pub backups: Arc<Mirror>,
 }
 
+#[derive(Default)]
+pub struct CopyState {
+    /// The number of backups and their highest revision, when none of them was a pending copy.
+    idle_at: Option<(usize, u64)>,
+    /// By the key of a pending copy.
+    outages: BTreeMap<Vec<u8>, Arc<Mutex<Outage>>>,
+}
+
 impl Task for CopyBackups {
     const NAME: &'static str = "rds.copy_backups";
     const INTERVAL: Duration = Duration::from_secs(2);
     const RECORDS: &'static [&'static [u8]] = &[BACKUPS];
-    /// The number of backups and their highest revision, when none of them was a pending copy.
-    type State = Option<(usize, u64)>;
+    type State = CopyState;
 
-    async fn run_once(&self, pass: &Pass, idle_at: &mut Self::State) -> Result<(), TaskError> {
+    async fn run_once(&self, pass: &Pass, state: &mut CopyState) -> Result<(), TaskError> {
         let entries = self.backups.scan_prefix(BACKUPS);
         let version = (entries.len(), entries.iter().map(|entry| entry.mod_revision).max().unwrap_or_default());
-        if *idle_at == Some(version) {
+        if state.idle_at == Some(version) {
             return Ok(());
         }
         let mut pending = pass.decode_all::<BackupRecord>(&entries);
         pending.retain(|backup| backup.record.copy_of.is_some() && backup.record.state == BackupState::Requested);
         pending.sort_by_key(|backup| backup.revision);
-        *idle_at = pending.is_empty().then_some(version);
+        state.idle_at = pending.is_empty().then_some(version);
+        state.outages.retain(|key, _| pending.iter().any(|backup| backup.key == *key));
         let mut counts = BTreeMap::<Option<String>, usize>::new();
         for backup in pending {
             let source = backup.record.peer_snapshot.as_deref().and_then(|arn| arns::parse(SNAPSHOT, arn));
@@ -48,14 +57,22 @@ impl Task for CopyBackups {
             }
             *count += 1;
             let (key, revision) = (backup.key.clone(), backup.revision);
-            pass.spawn_worker(BACKUP_POINT, (&key, revision), run(self.ctx.clone(), pass.leadership().clone(), backup));
+            let outage = state.outages.entry(key.clone()).or_default().clone();
+            let work = run(self.ctx.clone(), pass.leadership().clone(), backup, outage);
+            pass.spawn_worker(BACKUP_POINT, (&key, revision), work);
         }
         Ok(())
     }
 }
 
-async fn run(ctx: Arc<Context>, leadership: Leadership, mut backup: Versioned<BackupRecord>) -> Result<(), TaskError> {
-    backup.record.state = match copy(&ctx, &leadership, &backup.record).await {
+async fn run(
+    ctx: Arc<Context>,
+    leadership: Leadership,
+    mut backup: Versioned<BackupRecord>,
+    outage: Arc<Mutex<Outage>>,
+) -> Result<(), TaskError> {
+    let mut outage = outage.lock().await;
+    backup.record.state = match copy(&ctx, &leadership, &backup.record, &mut outage).await {
         Ok(complete) => BackupState::Complete(complete),
         // A key has become inaccessible, or the source is damaged.
         Err(TaskError::Service(error)) if error.status < 500 => {
@@ -67,9 +84,14 @@ async fn run(ctx: Arc<Context>, leadership: Leadership, mut backup: Versioned<Ba
     Ok(ctx.write(vec![backup.unchanged()], vec![backup.put()?]).await.map(drop)?)
 }
 
-async fn copy(ctx: &Context, leadership: &Leadership, backup: &BackupRecord) -> Result<CompleteBackup, TaskError> {
+async fn copy(
+    ctx: &Context,
+    leadership: &Leadership,
+    backup: &BackupRecord,
+    outage: &mut Outage,
+) -> Result<CompleteBackup, TaskError> {
     if let Some(arn) = &backup.peer_snapshot {
-        return peer_copy::fetch(ctx, leadership, backup, arn).await;
+        return peer_copy::fetch(ctx, leadership, backup, arn, outage).await;
     }
     let source = ctx.read::<BackupRecord>(&backup_key(backup.copy_of.as_deref().unwrap_or_default())).await?;
     let (Some(BackupRecord { state: BackupState::Complete(from), encryption, .. }), Some(new_encryption)) =
