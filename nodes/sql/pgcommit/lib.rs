@@ -2,12 +2,15 @@
 //!
 //! - Nothing interrupts it. After a cancellation PostgreSQL would report success, and show the commit to other sessions.
 //! - `synchronous_commit = local` and `remote_write` wait too. Only `off` doesn't.
+//! - Logical consumers receive nothing that the standby lacks: see [`decoding`].
 //!
-//! It uses no structure of PostgreSQL, so one build serves versions 13 to 18. PostgreSQL reports errors with `longjmp`, so
-//! no value here may have a destructor. A backend has one thread, so the statics need no locks.
+//! It uses only what versions 13 to 18 have in common, so one build serves them all. PostgreSQL reports errors with
+//! `longjmp`, so no value here may have a destructor. A backend has one thread, so the statics need no locks.
 #![no_std]
 // Almost every line calls PostgreSQL. Each function requires what the hook that it implements requires.
 #![allow(unsafe_op_in_unsafe_fn)]
+
+mod decoding;
 
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::ptr::{null, null_mut};
@@ -106,6 +109,7 @@ pub unsafe extern "C" fn _PG_init() {
         NEXT = next;
     }
     ProcessUtility_hook = Some(on_utility);
+    decoding::install();
 }
 
 unsafe fn begin_commit() {

@@ -2,7 +2,8 @@
 //!
 //! A standby's node mirrors the primary's slots, with the files that their decoding needs, in a folder beside its server's.
 //! Before a promotion it updates them from the previous primary's disk, if that is reachable, and restarts the server with
-//! them. As after a crash, a slot resumes at the position that was last saved.
+//! them. As after a crash, a slot resumes at the position that was last saved. Its consumer may resume at a later one, which
+//! `pgcommit/decoding.rs` keeps within the standby's WAL.
 
 use super::Postgres;
 use super::wal::{SEGMENT_BYTES, Segment, names};

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.no_retry
 
 CONTROL = [f"control-node-{zone}1" for zone in "abc"]
 WAITING = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+SENDER = "FROM pg_stat_replication WHERE usename = 'app' AND state = 'streaming'"
 needs_slots = pytest.mark.skipif(VERSION in ("13", "14"), reason="users have no slots before version 15")
 
 
@@ -68,6 +69,20 @@ class Pair:
     def wait_for_promotion(self):
         wait_for("the standby is promoted", lambda: zones(self.rds, self.instance)[0] == self.zones[1])
 
+    @contextlib.contextmanager
+    def consumer(self, slot, output, options):
+        server = "host={host} port={port} user={user} dbname={dbname} sslmode=require".format(**self.login)
+        command = [
+            self.primary.program("pg_recvlogical"), "-d", f"{server} {options}", f"--slot={slot}", "--start", "--no-loop",
+            f"--file={output}", "--fsync-interval=1"]
+        output.touch()
+        with subprocess.Popen(command, env={"PGPASSWORD": PASSWORD}) as process:
+            try:
+                wait_for("the consumer streams", lambda: self.primary.execute(f"SELECT 1 {SENDER}"))
+                yield
+            finally:
+                process.kill()
+
     def changes(self, slot):
         rows = self.query(f"SELECT data FROM pg_logical_slot_peek_changes('{slot}', NULL, NULL)")
         return [int(data.rpartition(":")[2]) for (data,) in rows if self.table in data]
@@ -76,6 +91,15 @@ class Pair:
 @pytest.fixture
 def pair(session, rds, instance):
     return Pair(session, rds, instance)
+
+
+@pytest.fixture
+def slot(pair):
+    pair.query("GRANT rds_replication TO app")
+    pair.query("SELECT pg_create_logical_replication_slot('changes', 'test_decoding')")
+    yield "changes"
+    wait_for("the slot is free", lambda: pair.query("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'changes' AND NOT active"))
+    pair.query("SELECT pg_drop_replication_slot('changes')")
 
 
 @pytest.fixture
@@ -111,26 +135,49 @@ def test_statements_can_still_be_cancelled_after_a_commit(pair):
 
 
 @needs_slots
-def test_a_consumer_with_the_standbys_name_acknowledges_no_commit(pair, pool):
-    pair.query("GRANT rds_replication TO app")
-    pair.query("SELECT pg_create_logical_replication_slot('impostor', 'test_decoding')")
+def test_a_consumer_with_the_standbys_name_acknowledges_no_commit(pair, pool, slot, tmp_path):
     standby = pair.query("SHOW synchronous_standby_names")[0][0].strip('"')
-    server = "host={host} port={port} user={user} dbname={dbname} sslmode=require".format(**pair.login)
-    command = [
-        pair.primary.program("pg_recvlogical"), "-d", f"{server} application_name={standby}", "--slot=impostor", "--start",
-        "--file=-", "--fsync-interval=1", "--status-interval=1"]
-    with subprocess.Popen(command, env={"PGPASSWORD": PASSWORD}, stdout=subprocess.PIPE, text=True) as consumer:
-        try:
-            with psycopg.connect(**pair.login) as connection, pair.standby_receives_nothing():
-                commit = pool.submit(connection.execute, f"INSERT INTO {pair.table} VALUES (1)")
-                assert any(pair.table in line for line in consumer.stdout)
-                # The standby's own connection times out after two seconds.
-                is_acknowledged = wait([commit], timeout=5).done
-            assert not is_acknowledged
-        finally:
-            consumer.kill()
-    wait_for("the slot is free", lambda: pair.query("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'impostor' AND NOT active"))
-    pair.query("SELECT pg_drop_replication_slot('impostor')")
+    with pair.consumer(slot, tmp_path / "changes", f"application_name={standby}"):
+        assert pair.primary.execute(f"SELECT sync_priority {SENDER}") == [(0,)]
+        with psycopg.connect(**pair.login) as connection, pair.standby_receives_nothing():
+            commit = pool.submit(connection.execute, f"INSERT INTO {pair.table} VALUES (1)")
+            # The standby's own connection times out after two seconds.
+            is_acknowledged = wait([commit], timeout=5).done
+        assert not is_acknowledged
+
+
+@needs_slots
+def test_a_consumer_receives_nothing_that_the_standby_lacks(pair, pool, slot, tmp_path):
+    output = tmp_path / "changes"
+    with pair.consumer(slot, output, "options=-cwal_sender_timeout=4s"), psycopg.connect(**pair.login) as connection:
+        sender = pair.primary.execute(f"SELECT pid {SENDER}")
+        connection.execute(f"BEGIN; INSERT INTO {pair.table} VALUES (1)")
+        # The standby has the row, and lacks only its commit.
+        pair.query(f"INSERT INTO {pair.table} VALUES (2)")
+        with pair.standby_receives_nothing():
+            commit = pool.submit(connection.execute, "COMMIT")
+            wait_for("the commit waits", lambda: pair.primary.execute(WAITING))
+            # This outlasts the consumer's timeout.
+            assert not wait([commit], timeout=5).done
+            assert "n[integer]:1" not in output.read_text()
+        wait_for("the consumer receives the row", lambda: "n[integer]:1" in output.read_text())
+        pair.query(f"INSERT INTO {pair.table} VALUES (3)")
+        wait_for("the consumer receives the next row", lambda: "n[integer]:3" in output.read_text())
+        assert pair.primary.execute(f"SELECT pid {SENDER}") == sender
+
+
+@needs_slots
+def test_slot_functions_return_nothing_that_the_standby_lacks(pair, pool, slot):
+    with psycopg.connect(**pair.login) as connection, psycopg.connect(**pair.login) as reader:
+        reader.execute("SET statement_timeout = 500")
+        with pair.standby_receives_nothing():
+            commit = pool.submit(connection.execute, f"INSERT INTO {pair.table} VALUES (1)")
+            wait_for("the commit waits", lambda: pair.primary.execute(WAITING))
+            for function in ("peek_changes", "peek_binary_changes", "get_changes", "get_binary_changes"):
+                with pytest.raises(psycopg.errors.QueryCanceled):
+                    reader.execute(f"SELECT * FROM pg_logical_slot_{function}('{slot}', NULL, NULL)")
+        commit.result()
+    assert pair.changes(slot) == [1]
 
 
 @needs_slots
