@@ -129,7 +129,9 @@ def restore_to_a_time(engine: Engine, seed: int) -> None:
     time.sleep(0.1)
     engine.query(f"INSERT INTO restored_{seed} VALUES (3)")
     rds.restore_db_instance_to_point_in_time(SourceDBInstanceIdentifier=NAME, TargetDBInstanceIdentifier=name, RestoreTime=target)
-    wait_for("the copy is available", lambda: is_available(name), CREATION_TIMEOUT_S)
+    ends = ("available", "incompatible-restore")
+    wait_for("the restore ends", lambda: describe(name)["DBInstanceStatus"] in ends, CREATION_TIMEOUT_S)
+    require(describe(name)["DBInstanceStatus"], "available")
     require(engine.query(f"SELECT n FROM restored_{seed}", name), [(2,)])
     rds.delete_db_instance(DBInstanceIdentifier=name, SkipFinalSnapshot=True)
 

@@ -31,6 +31,7 @@ const CONTROL: [u8; 7] = [3, 4, FORMAT_DESCRIPTION, 27, PREVIOUS_GTIDS, 161, GTI
 const STANDALONE: u8 = 1;
 const HAS_DDL: u8 = 32;
 
+#[derive(Clone)]
 pub struct Event {
     pub offset: u64,
     /// The header, the body and the checksum.
@@ -79,6 +80,24 @@ impl Event {
     pub fn begins_create_with_rows(&self) -> bool {
         self.kind() == MARIADB_GTID
             && self.body().get(12).is_some_and(|flags| flags & (HAS_DDL | STANDALONE) == HAS_DDL)
+    }
+
+    /// Whether it ends the first phase of an XA transaction that has two.
+    pub fn leaves_prepared(&self) -> bool {
+        self.kind() == XA_PREPARE && self.body().first() == Some(&0)
+    }
+
+    /// If both are MariaDB's GTID events, this one with the other's server and number. Otherwise it is unchanged.
+    pub fn with_mariadb_gtid_of(&self, other: &Event) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        if [self, other].iter().all(|event| event.kind() == MARIADB_GTID && event.gtid().is_some()) {
+            for field in [5..9, HEADER_BYTES..HEADER_BYTES + 8] {
+                bytes[field.clone()].copy_from_slice(&other.bytes[field]);
+            }
+            let (covered, checksum) = bytes.split_at_mut(self.bytes.len() - CHECKSUM_BYTES);
+            checksum.copy_from_slice(&crc32fast::hash(covered).to_le_bytes());
+        }
+        bytes
     }
 
     fn has_valid_checksum(&self) -> bool {
@@ -140,7 +159,7 @@ impl Event {
         Some(text)
     }
 
-    fn statement(&self) -> Option<&[u8]> {
+    pub fn statement(&self) -> Option<&[u8]> {
         let body = Some(self.body()).filter(|_| self.kind() == QUERY)?;
         // The fixed part, the session's variables, and the database's name with a zero byte.
         body.get((13 + number(body, 11, 2)? + number(body, 8, 1)? + 1) as usize..)

@@ -217,6 +217,28 @@ def test_both_servers_purge_logs_that_are_archived_and_beyond_the_retention_peri
 
 @pytest.mark.long
 @pytest.mark.parametrize("engine", ENGINES)
+def test_a_restore_replays_overlapping_prepared_transactions_on_a_table_without_a_key(session, rds, instances, engine):
+    source = create(rds, engine)
+    instances.append(source)
+    restorable(rds, source)
+    query(session, rds, source, "CREATE TABLE keyless (n INT, word TEXT)", "INSERT INTO keyless VALUES (0, ''), (1, ''), (2, '')")
+    with pymysql.connect(**login(session, rds, source)) as first, pymysql.connect(**login(session, rds, source)) as second:
+        for n, connection in enumerate([first, second]):
+            for statement in (
+                    "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", f"XA START '{n}'",
+                    f"UPDATE keyless SET word = 'prepared' WHERE n = {n}", f"XA END '{n}'", f"XA PREPARE '{n}'"):
+                connection.query(statement)
+        query(
+            session, rds, source, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+            "UPDATE keyless SET word = 'plain' WHERE n = 2", "FLUSH BINARY LOGS")
+        second.query("XA ROLLBACK '1'")
+        first.query("XA COMMIT '0'")
+    restored = restore_to(rds, instances, source)
+    assert query(session, rds, restored, "SELECT word FROM keyless ORDER BY n") == [("prepared",), ("",), ("plain",)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ENGINES)
 def test_a_restore_replays_all_kinds_of_statements(session, rds, instances, engine):
     source = create(rds, engine)
     instances.append(source)

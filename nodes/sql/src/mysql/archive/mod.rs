@@ -9,6 +9,7 @@ mod backup;
 mod commit_times;
 mod copy;
 mod logs;
+mod prepared;
 mod purge;
 mod restore;
 mod segment;

@@ -1,9 +1,11 @@
 //! Restores a database's files from a backup, and replays the archived transactions up to a point in time.
 
 use super::QUERY_TIMEOUT;
+use super::prepared::Deferral;
 use super::segment::{Index, Segment, SegmentId};
 use super::unpack::{PrivateServer, Target};
 use crate::error::SqlError;
+use crate::files::blocking;
 use crate::mysql::binlog::MAGIC;
 use crate::mysql::home::{self, TEMPORARY};
 use crate::mysql::tools::Tools;
@@ -78,6 +80,7 @@ impl<'a> RestoreJob<'a> {
         segments.retain(|segment| segment.id.history == start.history && segment.id >= start);
         let mut position = private.session.position(dialect.applied_position(), QUERY_TIMEOUT).await?;
         let (mut batch, mut batch_bytes, mut is_complete) = (Vec::new(), 0, false);
+        let mut deferral = Deferral::default();
         for segment in &segments {
             if is_complete || position.count(dialect) >= log.end {
                 break;
@@ -88,7 +91,10 @@ impl<'a> RestoreJob<'a> {
             if !selection.bytes.is_empty() {
                 let name = format!("{TEMPORARY}/archived.{:06}", batch.len());
                 batch_bytes += selection.bytes.end - selection.bytes.start;
-                self.fetch(segment, &index, selection.bytes, &self.home.join(&name)).await?;
+                let path = self.home.join(&name);
+                self.fetch(segment, &index, selection.bytes, &path).await?;
+                blocking(|| deferral.rewrite(&path))?;
+                self.tools.programs.chown(&path)?;
                 batch.push(name);
             }
             if batch_bytes >= BATCH_BYTES || batch.len() == BATCH_FILES_MAX {
@@ -99,6 +105,11 @@ impl<'a> RestoreJob<'a> {
         let count = position.count(dialect);
         if !is_complete && count < log.end {
             return Err(SqlError::Unrestorable(format!("transaction {} is missing from the archive", count + 1)));
+        }
+        let name = format!("{TEMPORARY}/archived.last");
+        if blocking(|| deferral.finish(&self.home.join(&name)))? {
+            self.tools.programs.chown(&self.home.join(&name))?;
+            batch.push(name);
         }
         self.replay(private, &batch).await?;
         if !private.session.position(dialect.applied_position(), QUERY_TIMEOUT).await?.includes(dialect, &position) {
@@ -120,8 +131,7 @@ impl<'a> RestoreJob<'a> {
             file.write_all(part.ok_or_else(|| SqlError::Unrestorable(format!("segment {} is too short", segment.id)))?)
                 .await?;
         }
-        file.flush().await?;
-        Ok(self.tools.programs.chown(path)?)
+        Ok(file.flush().await?)
     }
 
     async fn replay(&self, private: &mut PrivateServer<'_>, files: &[String]) -> Result<(), SqlError> {
