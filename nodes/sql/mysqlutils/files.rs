@@ -86,7 +86,10 @@ fn opened(fd: c_int, path: &CStr, flags: c_int) -> c_int {
         None => {}
     }
     match log {
-        Some(Log::Relay) if flags & O_CREAT != 0 => relay_log::sync_folder(path.strip_suffix(name).unwrap_or_default()),
+        Some(Log::Relay) if flags & O_CREAT != 0 => {
+            relay_log::sync_folder(path.strip_suffix(name).unwrap_or_default());
+            standby::begin_relay_log();
+        }
         Some(Log::Binary) if flags & O_CREAT != 0 => responses::begin_binary_log(),
         None if Log::named(name) == Some(Log::Binary) => replicas::record_read(),
         _ => {}
@@ -148,8 +151,10 @@ pub unsafe extern "C" fn write(fd: c_int, from: *const c_void, length: usize) ->
     commit_times::before_write(log, bytes);
     // SAFETY: the caller's arguments are passed on unchanged.
     let written = unsafe { write(fd, from, length) };
-    if log == Log::Binary {
-        responses::after_binary_write(bytes.get(..usize::try_from(written).unwrap_or(0)).unwrap_or(bytes));
+    let (done, rest) = bytes.split_at(usize::try_from(written).unwrap_or(0).min(length));
+    match log {
+        Log::Binary => responses::after_binary_write(done),
+        Log::Relay => standby::after_relay_write(rest.len()),
     }
     written
 }

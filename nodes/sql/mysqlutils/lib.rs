@@ -2,7 +2,7 @@
 //!
 //! - [`relay_log`] syncs a standby's relay log once before each acknowledgement.
 //! - [`responses`] delays responses to clients until the standby has what they may report.
-//! - [`replicas`] discards the acknowledgements of all replicas but the standby.
+//! - [`replicas`] keeps all replicas but the standby from acknowledging commits.
 //! - [`standby`] keeps a standby from receiving a statement that would give it other data than its primary has.
 //! - [`signals`] keeps a termination signal from acknowledging commits that the standby lacks.
 //! - [`commit_times`] records when MariaDB commits each transaction.
@@ -17,6 +17,7 @@
 mod libc;
 mod commit_times;
 mod files;
+mod handshake;
 mod relay_log;
 mod replicas;
 mod responses;

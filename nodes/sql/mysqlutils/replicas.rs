@@ -1,9 +1,14 @@
 //! Only the standby may acknowledge a commit. The engines accept that from any replica, also from a user's own.
 //!
-//! A socket is classified by its session's account, when a thread that has read a binary log next sends to it. One thread
-//! polls the sockets of all semi-synchronous replicas. What arrives from the others is discarded before it sees it.
+//! A semi-synchronous replica also acknowledges the position at which it starts, inside the server. So the queries of other
+//! accounts' [`handshake`] are changed on arrival, and their replicas continue as if the server lacked the feature.
+//!
+//! If a client sets the variable with another query, its acknowledgements are still discarded. A socket is classified by its
+//! session's account, when a thread that has read a binary log next sends to it. One thread polls the sockets of all
+//! semi-synchronous replicas. What arrives from the others is discarded before it sees it.
 
 use crate::files::Reader;
+use crate::handshake;
 use crate::libc::{self, ThreadLocal};
 use core::ffi::{c_char, c_int, c_short, c_ulong, c_void};
 use core::mem::transmute;
@@ -22,10 +27,6 @@ pub struct PollFd {
     fd: c_int,
     events: c_short,
     returned: c_short,
-}
-
-unsafe extern "C" {
-    fn recv(fd: c_int, to: *mut c_void, length: usize, flags: c_int) -> isize;
 }
 
 static HAS_READ_LOG: ThreadLocal = ThreadLocal::new();
@@ -57,6 +58,43 @@ pub fn before_output(fd: c_int) {
     if HAS_READ_LOG.get() != 0 && libc::socket_domain(fd).is_some() {
         HAS_READ_LOG.set(0);
         current_reader().inspect(|reader| reader.assign(fd));
+    }
+}
+
+/// # Safety
+/// If `length` is positive, that many bytes have just been stored at `bytes`.
+unsafe fn after_input(bytes: *mut c_void, length: isize) {
+    let Ok(length @ 1..) = usize::try_from(length) else { return };
+    // SAFETY: the caller guarantees it.
+    let payload = unsafe { core::slice::from_raw_parts_mut(bytes.cast::<u8>(), length) };
+    if handshake::is_handshake(payload) && current_reader() == Some(Reader::Other) {
+        handshake::rename_variables(payload);
+    }
+}
+
+/// # Safety
+/// The requirements are those of the C library's function.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn recv(fd: c_int, to: *mut c_void, length: usize, flags: c_int) -> isize {
+    let recv = original!(c"recv" as unsafe extern "C" fn(c_int, *mut c_void, usize, c_int) -> isize);
+    // SAFETY: the caller's arguments are passed on unchanged. With `MSG_TRUNC`, the result may exceed the buffer.
+    unsafe {
+        let received = recv(fd, to, length, flags);
+        after_input(to, received.min(length as isize));
+        received
+    }
+}
+
+/// # Safety
+/// The requirements are those of OpenSSL's function.
+#[unsafe(export_name = "SSL_read")]
+pub unsafe extern "C" fn ssl_read(connection: *mut c_void, to: *mut c_void, length: c_int) -> c_int {
+    let read = original!(c"SSL_read" as unsafe extern "C" fn(*mut c_void, *mut c_void, c_int) -> c_int);
+    // SAFETY: the caller's arguments are passed on unchanged.
+    unsafe {
+        let received = read(connection, to, length);
+        after_input(to, received as isize);
+        received
     }
 }
 

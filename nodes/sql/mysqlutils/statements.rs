@@ -24,8 +24,10 @@ const REPEATABLE_FUNCTIONS: [&str; 13] = [
     "point",
     "utc_timestamp",
 ];
-/// These need no parentheses. The last two are followed by `VALUE FOR`.
-const SESSION_VALUES: [&str; 6] = ["current_role", "current_user", "currval", "nextval", "next", "previous"];
+/// These need no parentheses.
+const SESSION_VALUES: [&str; 4] = ["current_role", "current_user", "currval", "nextval"];
+/// After `ADD`, these begin something other than a column. They are reserved words.
+const NOT_COLUMNS: [&str; 7] = ["constraint", "fulltext", "index", "key", "partition", "spatial", "unique"];
 /// These end a column's default, and may be followed by parentheses.
 const AFTER_DEFAULT: [&str; 4] = ["check", "references", "partition", "constraint"];
 
@@ -66,6 +68,7 @@ impl<'t> Tokens<'t> {
         loop {
             match self.0 {
                 [b'\\', _, rest @ ..] if quote != b'`' => self.0 = rest,
+                [first, second, rest @ ..] if [*first, *second] == [quote; 2] => self.0 = rest,
                 [byte, rest @ ..] => {
                     self.0 = rest;
                     if *byte == quote {
@@ -129,25 +132,65 @@ fn statement(event: &[u8]) -> Option<(impl Iterator<Item = Token<'_>>, bool)> {
     Some((tokens, event.len() < end))
 }
 
-/// Whether an event begins with an `ALTER TABLE` whose result depends on the server, or on the order of the table's rows.
-/// Without a primary key, that order differs between servers.
-pub fn is_unrepeatable(event: &[u8]) -> bool {
-    let Some((tokens, is_cut)) = statement(event) else { return false };
-    let mut tokens = tokens.peekable();
-    if tokens.next_if(|token| token.is("alter")).is_none() {
-        return false;
-    }
+/// If an event begins with `ALTER TABLE`, returns the tokens after the table's name, and whether it has `IGNORE`.
+fn table_changes(event: &[u8]) -> Option<(impl Iterator<Item = Token<'_>>, bool)> {
+    let mut tokens = statement(event)?.0.peekable();
+    tokens.next_if(|token| token.is("alter"))?;
     let mut ignores_duplicates = false;
     while let Some(modifier) = tokens.next_if(|token| token.is_any(&["online", "ignore"])) {
         ignores_duplicates |= modifier.is("ignore");
     }
-    if tokens.next_if(|token| token.is("table")).is_none() {
-        return false;
+    tokens.next_if(|token| token.is("table"))?;
+    tokens.find(|token| !token.is_any(&["if", "exists"]));
+    if tokens.next_if_eq(&Token::Symbol(b'.')).is_some() {
+        tokens.next();
     }
+    Some((tokens, ignores_duplicates))
+}
+
+/// Finds the types in the definitions of columns, because `serial` can also be a name.
+#[derive(Default)]
+struct TypeFinder {
+    /// How many names come before the next type.
+    names: Option<u8>,
+    /// The current clause is `ADD (a int, b int)`.
+    is_in_list: bool,
+}
+
+impl TypeFinder {
+    fn is_type(&mut self, token: Token, depth: u32) -> bool {
+        let previous = self.names;
+        self.is_in_list &= depth > 0;
+        self.names = match (token, previous) {
+            (Token::Symbol(b'('), Some(1)) if depth == 0 => {
+                self.is_in_list = true;
+                previous
+            }
+            (Token::Symbol(b','), _) if self.is_in_list && depth == 1 => Some(1),
+            (Token::Symbol(b'.'), Some(names)) => Some(names.saturating_add(1)),
+            (Token::Symbol(_), _) => None,
+            _ if token.is("add") => Some(1),
+            _ if token.is("change") => Some(2),
+            (_, None) if token.is("modify") => Some(1),
+            _ if token.is_any(&["column", "if", "not", "exists"]) => previous,
+            _ if token.is_any(&NOT_COLUMNS) => None,
+            _ => previous.and_then(|names| names.checked_sub(1)),
+        };
+        previous == Some(0)
+    }
+}
+
+/// Whether an event begins with an `ALTER TABLE` whose result depends on the server, or on the order of the table's rows.
+/// Without a primary key, that order differs between servers.
+pub fn is_unrepeatable(event: &[u8]) -> bool {
+    let Some((tokens, ignores_duplicates)) = table_changes(event) else { return false };
+    let (mut tokens, mut types) = (tokens.peekable(), TypeFinder::default());
     // Only a new column fills the existing rows with its default.
     let (mut is_adding, mut is_default, mut depth) = (false, false, 0_u32);
     while let Some(token) = tokens.next() {
         let next = tokens.peek().copied();
+        let is_before = |word: &str| next.is_some_and(|next| next.is(word));
+        let is_type = types.is_type(token, depth);
         // The table's option has a number.
         let is_option = matches!(next, Some(Token::Symbol(b'=') | Token::Word([b'0'..=b'9', ..])));
         let is_call = matches!(token, Token::Word(_) | Token::Quoted) && next == Some(Token::Symbol(b'('));
@@ -155,25 +198,54 @@ pub fn is_unrepeatable(event: &[u8]) -> bool {
             Token::Symbol(b'(') => depth = depth.saturating_add(1),
             Token::Symbol(b')') => depth = depth.saturating_sub(1),
             Token::Symbol(b',') if depth == 0 => (is_adding, is_default) = (false, false),
+            Token::Symbol(b',') if depth == 1 && types.is_in_list => is_default = false,
             Token::Unterminated => return true,
             _ if token.is("auto_increment") && !is_option => return true,
-            _ if token.is("serial") && !next.is_some_and(is_type_of_column) => return true,
+            _ if token.is("serial") && (is_type || is_before("default")) => return true,
             _ if token.is_any(&["unique", "primary"]) && ignores_duplicates => return true,
             _ if token.is("add") => is_adding = true,
             _ if token.is("default") => is_default = is_adding,
             _ if token.is_any(&AFTER_DEFAULT) => is_default = false,
             _ if !is_default => {}
             _ if token == Token::Symbol(b'@') || token.is_any(&SESSION_VALUES) => return true,
-            _ if is_call && !token.is_any(&REPEATABLE_FUNCTIONS) && !is_type_of_column(token) => return true,
+            _ if token.is_any(&["next", "previous"]) && is_before("value") => return true,
+            _ if is_call && !token.is_any(&REPEATABLE_FUNCTIONS) => return true,
             _ => {}
         }
     }
-    is_cut
+    event.len() < event_size(event)
 }
 
-/// The common ones, which tell a column named `serial` from that type.
-fn is_type_of_column(token: Token) -> bool {
-    token.is_any(&["varchar", "char", "text", "int", "integer", "bigint", "decimal", "datetime", "enum"])
+/// Follows the writes to a relay log, and finds what [`is_unrepeatable`]. A replica flushes that log after each event, so
+/// an event's first bytes begin a write, but a long event takes several.
+pub struct UnrepeatableFinder<const BYTES_MAX: usize> {
+    /// The part of an `ALTER TABLE` that has been written.
+    event: [u8; BYTES_MAX],
+    filled: usize,
+}
+
+impl<const BYTES_MAX: usize> UnrepeatableFinder<BYTES_MAX> {
+    pub const NEW: Self = Self { event: [0; BYTES_MAX], filled: 0 };
+
+    /// Returns whether these bytes would complete such a statement, or belong to one that is too long to examine.
+    pub fn advance(&mut self, bytes: &[u8]) -> bool {
+        if self.filled >= event_size(&self.event) {
+            self.filled = 0;
+        }
+        if self.filled == 0 && table_changes(bytes).is_none() {
+            return false;
+        }
+        let start = core::mem::take(&mut self.filled);
+        let Some(event) = self.event.get_mut(..start + bytes.len()) else { return true };
+        event[start..].copy_from_slice(bytes);
+        self.filled = event.len();
+        event.len() >= event_size(event) && is_unrepeatable(event)
+    }
+
+    /// Takes back the last bytes, which haven't been written.
+    pub fn rewind(&mut self, count: usize) {
+        self.filled = self.filled.saturating_sub(count);
+    }
 }
 
 fn changes_scheduled_event(event: &[u8]) -> bool {

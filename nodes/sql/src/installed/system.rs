@@ -15,7 +15,9 @@ const POSTGRESQL_PROGRAMS: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "
 const MARIADB_PROGRAMS: [&str; 5] = ["mariadb-install-db", "mariadb-backup", "mbstream", "mariadb-binlog", "mariadb"];
 const MYSQL_PROGRAMS: [&str; 2] = ["mysqlbinlog", "mysql"];
 const MYSQL_PLUGINS: [&str; 3] = ["semisync_source.so", "semisync_replica.so", "mysql_clone.so"];
-const MARIADB_VERSION_MIN: &str = "10.11";
+/// The first version of each series with MDEV-32551. Earlier ones count a cancelled wait for the standby as acknowledged,
+/// so the preloaded library can't delay its response, and a failover could lose the commit.
+const MARIADB_VERSIONS_MIN: [&str; 6] = ["10.11.7", "11.0.5", "11.1.4", "11.2.3", "11.3.2", "11.4.1"];
 /// This version introduced the plugins and variables that are named after sources and replicas.
 const MYSQL_VERSION_MIN: &str = "8.0.26";
 
@@ -41,6 +43,13 @@ fn parse_version(output: &str) -> Option<(Engine, String)> {
     Some((if rest.contains("MariaDB") { Engine::Mariadb } else { Engine::Mysql }, version.to_owned()))
 }
 
+/// Returns the oldest version of MariaDB that is supported in this version's series.
+fn mariadb_minimum(version: &str) -> &'static str {
+    let series = Engine::Mariadb.major_version(version);
+    let own = MARIADB_VERSIONS_MIN.into_iter().find(|minimum| Engine::Mariadb.major_version(minimum) == series);
+    own.unwrap_or(MARIADB_VERSIONS_MIN[0])
+}
+
 #[derive(Default)]
 pub struct Scanner {
     /// The output of `--version` and the program's modification time, so that each program is run only once.
@@ -63,14 +72,19 @@ impl Scanner {
 
     /// Examines a folder that has one version of an engine, with its programs in `bin`.
     pub fn examine(&mut self, engine: Engine, prefix: &Path) -> Result<Package, Defect> {
-        let (name, programs, plugin_files, minimum): (_, &[&str], &[&str], _) = match engine {
-            Engine::Postgres => ("postgres", &POSTGRESQL_PROGRAMS, &[], ""),
-            Engine::Mariadb => ("mariadbd", &MARIADB_PROGRAMS, &[], MARIADB_VERSION_MIN),
-            Engine::Mysql => ("mysqld", &MYSQL_PROGRAMS, &MYSQL_PLUGINS, MYSQL_VERSION_MIN),
+        let (name, programs, plugin_files): (_, &[&str], &[&str]) = match engine {
+            Engine::Postgres => ("postgres", &POSTGRESQL_PROGRAMS, &[]),
+            Engine::Mariadb => ("mariadbd", &MARIADB_PROGRAMS, &[]),
+            Engine::Mysql => ("mysqld", &MYSQL_PROGRAMS, &MYSQL_PLUGINS),
         };
         let mut servers = SERVER_FOLDERS.iter().map(|folder| prefix.join(folder).join(name));
         let found = servers.find_map(|server| Some((self.version_of(engine, &server)?, server)));
         let (version, server) = found.ok_or(Defect::NoServer)?;
+        let minimum = match engine {
+            Engine::Postgres => "",
+            Engine::Mariadb => mariadb_minimum(&version),
+            Engine::Mysql => MYSQL_VERSION_MIN,
+        };
         if is_older(&version, minimum) {
             return Err(Defect::TooOld { version, minimum });
         }
@@ -107,6 +121,13 @@ pub fn plugin_folder(prefix: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mariadb_is_too_old_if_it_counts_a_cancelled_wait_as_acknowledged() {
+        let is_too_old = |version: &str| is_older(version, mariadb_minimum(version));
+        assert_eq!(["10.6.17", "10.11.6", "11.0.4", "11.2.2"].map(is_too_old), [true; 4]);
+        assert_eq!(["10.11.7", "10.11.19", "11.4.2", "12.0.1"].map(is_too_old), [false; 4]);
+    }
 
     #[test]
     fn the_engine_is_recognized_by_its_output_and_not_by_its_name() {

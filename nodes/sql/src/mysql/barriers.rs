@@ -72,6 +72,14 @@ pub fn delay_responses(home: &Path, waits: bool) -> io::Result<()> {
     chown(&folder, Some(owner.uid()), Some(owner.gid()))
 }
 
+/// Requests a barrier as the preloaded library does, while commits wait for a standby.
+pub fn request(home: &Path) -> io::Result<()> {
+    match fs::File::create_new(home.join(BARRIERS).join(REQUESTED)) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
+    }
+}
+
 impl Running {
     /// Starts a barrier unless one is pending, and returns whether it completes within the timeout.
     pub async fn pass_barrier(&mut self, timeout: Duration) -> Result<bool, SqlError> {

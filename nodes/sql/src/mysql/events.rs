@@ -2,20 +2,53 @@
 //!
 //! A replica disables each event that it receives, and doesn't store whether it was enabled. So a primary lists the
 //! disabled ones in a replicated table, before it responds to a change of one, and a promoted standby enables the others.
+//! A one-time event that is preserved disables itself when it starts, which isn't logged, so the primary polls for that.
 
-use super::barriers::BARRIER_TIMEOUT;
+use super::barriers::{self, BARRIER_TIMEOUT};
+use super::running::Running;
 use super::session::{Session, name, quoted};
 use crate::database::{QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT};
 use crate::error::SqlError;
 use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const HAS_TABLE: &str = "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'mysql' AND table_name = 'rds_disabled_events'";
 const CREATE_TABLE: &str =
     "CREATE TABLE IF NOT EXISTS mysql.rds_disabled_events (id VARBINARY(800) PRIMARY KEY) ENGINE = InnoDB";
 const ID: &str = "CONCAT(HEX(event_schema), '.', HEX(event_name))";
-/// An event that runs once and is preserved disables itself, which isn't replicated.
-const HAS_RUN: &str = "on_completion = 'PRESERVE'
-    AND coalesce(CONVERT_TZ(execute_at, time_zone, '+00:00'), execute_at) < UTC_TIMESTAMP()";
+/// A one-time event that starts this shortly before a failover may run again.
+const RUN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The one-time events that have started on this server.
+#[derive(Default)]
+pub struct Runs {
+    checked_at: Option<Instant>,
+    /// Their number and the latest start, or nothing if there are none.
+    summary: String,
+}
+
+impl Running {
+    /// Requests a barrier, which records the disabled events, if a one-time event has started since the last check.
+    pub async fn record_event_runs(&mut self) -> Result<(), SqlError> {
+        if self.waits != Some(true) || self.event_runs.checked_at.is_some_and(|at| at.elapsed() < RUN_CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.event_runs.checked_at = Some(Instant::now());
+        // For its view, MariaDB would create a temporary table on disk.
+        let events = self.dialect.choose("mysql.event", "information_schema.events");
+        let sql = format!(
+            "SELECT coalesce(CONCAT(count(last_executed), ' ', max(last_executed)), '') FROM {events}
+             WHERE execute_at IS NOT NULL AND on_completion = 'PRESERVE'"
+        );
+        let summary = self.session().await?.value(&sql, QUERY_TIMEOUT).await?;
+        if summary != self.event_runs.summary {
+            barriers::request(&self.home)?;
+            self.event_runs.summary = summary;
+        }
+        Ok(())
+    }
+}
 
 async fn column(session: &mut Session, sql: &str) -> Result<BTreeSet<String>, SqlError> {
     Ok(session.query(sql, SLOW_OPERATION_TIMEOUT).await?.into_iter().flatten().flatten().collect())
@@ -47,17 +80,17 @@ pub async fn record(session: &mut Session) -> Result<(), SqlError> {
     session.replicated(&sql, BARRIER_TIMEOUT).await
 }
 
-/// Gives a standby's events the state that they had on its primary.
+/// Gives a standby's events the state that they had on its primary. An enabled one that is overdue then runs at once.
 pub async fn restore(session: &mut Session) -> Result<(), SqlError> {
     let Some(disabled) = recorded(session).await? else { return Ok(()) };
     let find = format!(
-        "SELECT {ID}, event_schema, event_name, definer, status, character_set_client, collation_connection, {HAS_RUN}
+        "SELECT {ID}, event_schema, event_name, definer, status, character_set_client, collation_connection
          FROM information_schema.events"
     );
     for row in session.query(&find, SLOW_OPERATION_TIMEOUT).await? {
         let row = Vec::from_iter(row.into_iter().map(Option::unwrap_or_default));
-        let [id, schema, event, definer, status, charset, collation, has_run] = &row[..] else { continue };
-        let change = if disabled.contains(id) || has_run == "1" { "DISABLE" } else { "ENABLE" };
+        let [id, schema, event, definer, status, charset, collation] = &row[..] else { continue };
+        let change = if disabled.contains(id) { "DISABLE" } else { "ENABLE" };
         if status.starts_with(change) {
             continue;
         }

@@ -67,6 +67,9 @@ impl Database<Mysql> {
             }
             return Err(error);
         }
+        if let Err(error) = running.record_event_runs().await {
+            tracing::warn!(database = self.id, %error, "failed to check which scheduled events have run, will retry");
+        }
         self.maintain(tools, record).await
     }
 

@@ -10,7 +10,7 @@ use super::session::{Rows, Session};
 use super::stalls::Stall;
 use super::stream::Stream;
 use super::tools::Tools;
-use super::{Mysql, archive, home, iam_auth, logs, parameters, relay_logs, tls};
+use super::{Mysql, archive, events, home, iam_auth, logs, parameters, relay_logs, tls};
 use crate::database::{Database, QUERY_TIMEOUT};
 use crate::error::SqlError;
 use breakwater_sql_contract::DatabaseRecord;
@@ -62,6 +62,7 @@ pub struct Running {
     pub verifier: String,
     pub barrier: Option<Barrier>,
     pub delays_responses_since: Option<Instant>,
+    pub event_runs: events::Runs,
     pub stall: Stall,
     pub stream: Stream,
     pub tasks: Option<archive::Tasks>,
@@ -195,6 +196,7 @@ impl Database<Mysql> {
             verifier: String::new(),
             barrier: None,
             delays_responses_since: None,
+            event_runs: events::Runs::default(),
             stall: Stall::default(),
             stream: Stream::default(),
             tasks: None,

@@ -1,11 +1,24 @@
 //! Tests of the preloaded library's recognition of statements.
 
+#[path = "../../mysqlutils/handshake.rs"]
+mod handshake;
 #[path = "../../mysqlutils/statements.rs"]
 mod statements;
 
 use super::binlog::samples::{header, mariadb, query};
 use proptest::prelude::*;
-use statements::{EventFinder, is_unrepeatable};
+use statements::{EventFinder, UnrepeatableFinder, is_unrepeatable};
+
+#[test]
+fn the_handshake_of_a_semi_synchronous_replica_is_recognized() {
+    for prefix in ["\x03", "\x03\0\x01", "\x3a\0\0\0\x03"] {
+        let mut payload = format!("{prefix}SET @rpl_semi_sync_replica = 1, @rpl_semi_sync_slave = 1").into_bytes();
+        assert!(handshake::is_handshake(&payload));
+        handshake::rename_variables(&mut payload);
+        assert_eq!(payload, format!("{prefix}SET @off_semi_sync_replica = 1, @off_semi_sync_slave = 1").into_bytes());
+    }
+    assert!(!handshake::is_handshake(b"\x03INSERT INTO t VALUES ('SET @rpl_semi_sync_slave = 1')"));
+}
 
 #[test]
 fn changes_that_number_rows_or_compute_values_are_unrepeatable() {
@@ -18,6 +31,12 @@ fn changes_that_number_rows_or_compute_values_are_unrepeatable() {
         "ALTER TABLE t ADD a text DEFAULT (concat('a', uuid()))",
         "ALTER TABLE t ADD n int DEFAULT NEXT VALUE FOR s",
         "ALTER TABLE t ADD n int DEFAULT (@@server_id)",
+        "ALTER TABLE t ADD (a decimal(9, 2) DEFAULT 0, b serial)",
+        "ALTER TABLE t ADD (a text DEFAULT concat('a', uuid()), b int)",
+        "ALTER TABLE t ADD COLUMN IF NOT EXISTS `a``b` serial",
+        "ALTER TABLE t ADD id int SERIAL DEFAULT VALUE",
+        "ALTER TABLE t DROP a, CHANGE serial modify serial",
+        "ALTER TABLE shop.modify MODIFY t.id serial",
         "ALTER IGNORE TABLE t ADD UNIQUE (a)",
         "SET STATEMENT lock_wait_timeout = 1 FOR ALTER TABLE t /*!50000 ADD id int AUTO_INCREMENT KEY */",
         r"ALTER TABLE t COMMENT '\', ADD id int AUTO_INCREMENT KEY",
@@ -38,6 +57,11 @@ fn ordinary_migrations_are_repeatable() {
         "ALTER TABLE t ADD serial varchar(20), ADD `auto_increment` int -- AUTO_INCREMENT",
         "ALTER TABLE t ADD a int DEFAULT 0 CHECK (abs(a) < 9), ADD UNIQUE (a)",
         "ALTER TABLE t ALTER token SET DEFAULT (uuid())",
+        "ALTER TABLE t DROP COLUMN serial",
+        "ALTER TABLE serial ADD UNIQUE (serial), ADD INDEX serial (a, serial)",
+        "ALTER TABLE t CHANGE a serial tinyint, MODIFY serial binary(9), ADD b int AFTER serial",
+        "ALTER TABLE t ADD x int DEFAULT 0 AFTER next",
+        "ALTER TABLE t ADD (a int DEFAULT 0, b tinyint(1))",
         "ALTER USER a DEFAULT ROLE r",
     ] {
         assert!(!is_unrepeatable(&query(text)), "{text}");
@@ -45,7 +69,29 @@ fn ordinary_migrations_are_repeatable() {
     assert!(!is_unrepeatable(&mariadb(1)));
 }
 
+#[test]
+fn a_statement_that_is_too_long_to_examine_is_unrepeatable() {
+    let mut finder = UnrepeatableFinder::<100>::NEW;
+    let event = query(&format!("ALTER TABLE t COMMENT '{}'", "a".repeat(100)));
+    assert!(!finder.advance(&event[..80]) && finder.advance(&event[80..]));
+}
+
 proptest! {
+    #[test]
+    fn a_long_statement_is_examined_at_its_last_write(write_bytes in 60_usize..6_000, is_disk_full: bool) {
+        let mut finder = UnrepeatableFinder::<8_192>::NEW;
+        for (last, expected) in [("int", false), ("serial", true), ("int", false)] {
+            let event = query(&format!("ALTER TABLE t {}ADD z {last}", "ADD a int COMMENT 'serial', ".repeat(200)));
+            for (index, bytes) in event.chunks(write_bytes).enumerate() {
+                if is_disk_full {
+                    finder.advance(bytes);
+                    finder.rewind(bytes.len());
+                }
+                prop_assert_eq!(finder.advance(bytes), expected && (index + 1) * write_bytes >= event.len());
+            }
+        }
+    }
+
     #[test]
     fn changes_of_events_are_found_however_the_log_is_split(write_bytes in 1_usize..6_000) {
         let count = |text: &str| {

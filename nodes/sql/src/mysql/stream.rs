@@ -24,11 +24,17 @@ const REPLICA_TIMEOUT_S: u32 = 20;
 const LOGIN: [&str; 2] = ["USER", "PASSWORD"];
 const CAUGHT_UP_LAG: Duration = Duration::from_secs(1);
 const USER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an applier may wait for a lock while a prepared XA transaction exists.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How often the locks of an applier that stands still are checked. InnoDB doesn't update a list that is read constantly.
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a standby may be idle with transactions to apply. A copy for a read replica blocks it briefly.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-const LOCK_WAITS: &str = "SELECT count(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'";
+/// Whether a transaction waits for a lock that only a prepared one can have: those have no session, and all others with
+/// locks wait too, for a lock or for their turn to commit. MySQL names a blocker only if the performance schema is on.
+const IS_BLOCKED_BY_PREPARED: &str = "SELECT coalesce(max(trx_state = 'LOCK WAIT') AND max(trx_mysql_thread_id = 0)
+        AND min(trx_mysql_thread_id = 0 OR trx_state = 'LOCK WAIT'
+            OR coalesce(state, '') LIKE 'Waiting for pr% transaction to commit'), 0)
+    FROM information_schema.innodb_trx LEFT JOIN information_schema.processlist ON id = trx_mysql_thread_id
+    WHERE trx_lock_structs > 0";
 
 /// A server to replicate from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +149,7 @@ pub struct Stream {
 /// Transactions have been received, and the applier has completed none.
 struct Backlog {
     position: Position,
-    since: Instant,
+    checked_at: Instant,
     idle_since: Instant,
     is_blocked: bool,
 }
@@ -187,20 +193,21 @@ impl Running {
         }
         let Some(mut backlog) = unchanged else {
             self.stream.backlog =
-                Some(Backlog { position: self.position.clone(), since: now, idle_since: now, is_blocked: false });
+                Some(Backlog { position: self.position.clone(), checked_at: now, idle_since: now, is_blocked: false });
             return Ok(false);
         };
         if !is_standby || Activity::of(self.server.pid).is_working() {
             backlog.idle_since = now;
         }
-        if !backlog.is_blocked && now - backlog.since > LOCK_WAIT_MAX {
+        if !backlog.is_blocked && now - backlog.checked_at > LOCK_CHECK_INTERVAL {
+            backlog.checked_at = now;
             backlog.is_blocked = now - backlog.idle_since > IDLE_MAX || self.waits_for_prepared_transaction().await?;
         }
         Ok(self.stream.backlog.insert(backlog).is_blocked)
     }
 
     pub async fn waits_for_prepared_transaction(&mut self) -> Result<bool, SqlError> {
-        Ok(self.session().await?.value(LOCK_WAITS, QUERY_TIMEOUT).await? != "0"
+        Ok(self.session().await?.value(IS_BLOCKED_BY_PREPARED, QUERY_TIMEOUT).await? == "1"
             && !self.query("XA RECOVER").await?.is_empty())
     }
 

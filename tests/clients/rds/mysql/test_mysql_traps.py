@@ -21,6 +21,7 @@ CONTROL = [f"control-node-{zone}1" for zone in "abc"]
 # The errors with which MariaDB and MySQL refuse users while they are closed.
 CLOSED = (1203, 1226, 3032)
 ROWS = 20
+SEMI_SYNCHRONOUS = "@rpl_semi_sync_slave = 1, @rpl_semi_sync_replica = 1"
 WAITING = "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync ACK%'"
 
 
@@ -307,35 +308,84 @@ def test_a_cancelled_commit_completes_when_the_standby_has_it(pair, pool):
     pair.assert_copies_have([1])
 
 
-def acknowledge_as_replica(connection, log, offset, acknowledged):
+def acknowledge_as_replica(connection, variables, log, offset, received):
     """Follows the binary log as a user's own semi-synchronous replica does."""
     def send(payload):
         connection._write_bytes(struct.pack("<I", len(payload)) + payload)
 
-    connection.query("""SET @rpl_semi_sync_slave = 1, @rpl_semi_sync_replica = 1, @mariadb_slave_capability = 4,
-        @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32'""")
+    connection.query(f"SET {variables}")
+    connection.query("SET @mariadb_slave_capability = 4, @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32'")
     send(struct.pack("<BIHI", 0x12, offset, 0, 77) + log.encode())
     with contextlib.suppress(pymysql.Error):
         while True:
             packet = connection._read_bytes(int.from_bytes(connection._read_bytes(4)[:3], "little"))
             if packet[:3] == b"\x00\xef\x01":
                 send(b"\xef" + packet[16:20] + bytes(4) + log.encode())
-                acknowledged.set()
+            received.append(packet[:3])
+
+
+@contextlib.contextmanager
+def users_replica(pair, variables):
+    """Starts at the end of the binary log. Yields the first bytes of the packets that it receives."""
+    log = max((pair.primary.home / "data").glob("binlog.??????"))
+    connection, received = pymysql.connect(**pair.direct), []
+    arguments = [connection, variables, log.name, log.stat().st_size, received]
+    threading.Thread(target=acknowledge_as_replica, args=arguments, daemon=True).start()
+    wait_for("the replica is connected", lambda: received)
+    assert received[0][0] == 0
+    yield received
+    pair.primary.execute(f"KILL {connection.thread_id()}")
 
 
 def test_a_users_own_replica_acknowledges_no_commit(pair, pool):
-    is_8_4 = not pair.is_mariadb and not describe(pair.rds, pair.instance)["EngineVersion"].startswith("8.0")
-    [(log, offset, *_)] = pair.primary.execute("SHOW BINARY LOG STATUS" if is_8_4 else "SHOW MASTER STATUS")
-    replica, acknowledged = pymysql.connect(**pair.direct), threading.Event()
-    threading.Thread(target=acknowledge_as_replica, args=[replica, log, offset, acknowledged], daemon=True).start()
+    # The library doesn't recognize this query, so the replica does become semi-synchronous.
+    with users_replica(pair, f"@other = 1, {SEMI_SYNCHRONOUS}") as received:
+        with pair.unsupervised(pair.standby):
+            pair.standby.execute("STOP REPLICA IO_THREAD")
+            commit = pool.submit(pair.insert, 1)
+            wait_for("the replica acknowledges", lambda: b"\x00\xef\x01" in received)
+            assert not wait([commit], timeout=2).done
+        commit.result()
+    pair.assert_copies_have([1])
+
+
+def test_a_users_own_replica_acknowledges_no_commit_by_reconnecting_after_it(pair, pool):
     with pair.unsupervised(pair.standby):
         pair.standby.execute("STOP REPLICA IO_THREAD")
-        commit = pool.submit(pair.insert, 1)
-        assert acknowledged.wait(60)
-        assert not wait([commit], timeout=2).done
+        commit = pair.start_waiting_commit(pool, 1)
+        with users_replica(pair, SEMI_SYNCHRONOUS):
+            assert not wait([commit], timeout=2).done
     commit.result()
-    pair.primary.execute(f"KILL {replica.thread_id()}")
+    # A real replica would have seen this, and continued asynchronously.
+    assert not pair.query("SHOW VARIABLES LIKE 'rpl_semi_sync_master_enabled'")
     pair.assert_copies_have([1])
+
+
+def test_a_long_migration_causes_no_copy(pair):
+    pid = pair.standby.pid()
+    columns = ", ".join(f"ADD c{n} INT COMMENT '{'a' * 200}'" for n in range(100))
+    pair.query(f"ALTER TABLE {pair.table} ADD (serial INT DEFAULT 0, b TINYINT(1)), {columns}")
+    pair.query(f"ALTER TABLE {pair.table} DROP COLUMN serial", f"INSERT INTO {pair.table} (n) VALUES (1)")
+    pair.assert_copies_have([1])
+    assert pair.standby.pid() == pid
+
+
+@pytest.mark.slow
+def test_a_lock_wait_beside_a_prepared_transaction_causes_no_copy(pair, pool):
+    pid = pair.standby.pid()
+    pair.insert(1)
+    execute(pair.direct, "XA START 'x'", f"INSERT INTO {pair.table} VALUES (2, '')", "XA END 'x'", "XA PREPARE 'x'")
+    try:
+        wait_for("the standby has prepared it", lambda: pair.standby.execute("XA RECOVER"))
+        lock = pool.submit(pair.standby.execute, "BEGIN", f"SELECT n FROM {pair.table} WHERE n = 1 FOR UPDATE", "DO SLEEP(7)")
+        sleeping = "SELECT id FROM information_schema.processlist WHERE info LIKE 'DO SLEEP%'"
+        wait_for("the row is locked", lambda: pair.standby.execute(sleeping))
+        pair.query(f"DELETE FROM {pair.table} WHERE n = 1")
+        lock.result()
+    finally:
+        pair.query("XA COMMIT 'x'")
+    pair.assert_copies_have([2])
+    assert pair.standby.pid() == pid
 
 
 @pytest.mark.parametrize("column", [
@@ -386,3 +436,26 @@ def test_scheduled_events_keep_their_state_after_a_failover(pair):
                 ("plain", "ENABLED", "app@%")]
     finally:
         pair.query(*(f"DROP EVENT {event}" for event in ("disabled", "enabled", "never", "plain")))
+
+
+@pytest.mark.slow
+def test_a_one_time_event_runs_once_if_it_falls_due_around_a_failover(pair):
+    def schedule(event, number):
+        pair.query(f"""CREATE EVENT {event} ON SCHEDULE AT NOW() + INTERVAL 2 SECOND ON COMPLETION PRESERVE
+            DO INSERT INTO {pair.table} SELECT {number} + count(*), '' FROM {pair.table}""")
+
+    enabled = "SELECT event_name FROM information_schema.events WHERE status = 'ENABLED'"
+    try:
+        pair.primary.execute("SET GLOBAL event_scheduler = ON")
+        schedule("early", 10)
+        wait_for("the standby has recorded the run", lambda: pair.numbers(pair.standby) and pair.standby.execute(
+            "SELECT id FROM mysql.rds_disabled_events WHERE id = CONCAT(HEX('shop'), '.', HEX('early'))"))
+        pair.primary.execute("SET GLOBAL event_scheduler = OFF")
+        schedule("late", 20)
+        wait_for("the event is overdue", lambda: pair.query(f"{enabled} AND execute_at < NOW()"))
+        pair.fail_over()
+        pair.standby.execute("SET GLOBAL event_scheduler = ON")
+        wait_for("the overdue event has run", lambda: len(pair.numbers()) > 1 and not pair.query(enabled))
+        assert pair.numbers() == {10, 21}
+    finally:
+        pair.query("DROP EVENT IF EXISTS early", "DROP EVENT IF EXISTS late")
