@@ -10,6 +10,7 @@
 //! What depends on the server's programs is behind [`Engine`].
 
 mod copies;
+mod damage;
 mod encryption;
 mod engine;
 mod lags;
@@ -19,6 +20,7 @@ mod replica_standby;
 mod resizing;
 
 pub use copies::STAGING;
+pub use damage::HAS_DAMAGED_FILES;
 pub use engine::{Engine, Shutdown};
 pub use lags::Lags;
 pub use primary::{ACCEPT_LOSS, SYNC_TIMEOUT, is_streaming};
@@ -78,6 +80,7 @@ pub struct State {
 
 impl State {
     fn read(folder: &Path) -> Result<State, SqlError> {
+        breakwater_identity::repair_file(&folder.join(STATE));
         match fs::read(folder.join(STATE)) {
             Ok(text) => serde_json::from_slice(&text).map_err(|e| SqlError::codec(e.to_string())),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(State::default()),
@@ -107,6 +110,10 @@ pub struct Database<E> {
     pub sizing: Sizing,
     /// Since when the disk has been full. A primary then rejects writes, and a replica can't be the standby.
     pub full_since: Option<Instant>,
+    /// The server has read a damaged page, and its files haven't been replaced since.
+    pub is_damaged: bool,
+    /// No step has reached the server since this node started.
+    is_first_step: bool,
     pub run_log: RunLog,
     /// The backoff of copies and restores. It is reset when a replica streams steadily.
     pub backoff: Backoff,
@@ -142,6 +149,8 @@ impl<E: Default> Database<E> {
             needs_refresh: true,
             sizing: Sizing::default(),
             full_since: None,
+            is_damaged: false,
+            is_first_step: true,
             run_log: RunLog::default(),
             backoff: Backoff::default(),
             engine: E::default(),
@@ -228,6 +237,7 @@ where
     pub fn save_state(&mut self, state: State) -> Result<(), SqlError> {
         let text = serde_json::to_vec(&state).map_err(|e| SqlError::codec(e.to_string()))?;
         breakwater_identity::write_secret(&self.folder.join(STATE), &text).map_err(std::io::Error::other)?;
+        self.is_damaged &= !state.may_have_diverged;
         self.state = state;
         Ok(())
     }
@@ -255,10 +265,11 @@ where
             // Another host is the primary or about to be, so this server is fenced immediately.
             self.kill().await;
             self.reset_primary_state();
+            self.detect_damage().await;
             self.save_state(State {
                 is_primary: false,
                 may_have_diverged: true,
-                can_rewind: true,
+                can_rewind: !self.is_damaged,
                 ..self.state.clone()
             })?;
         }
@@ -283,6 +294,9 @@ where
         }
         let programs = self.in_storage(programs);
         self.sizing.desired.clone_from(&record.size);
+        if std::mem::take(&mut self.is_first_step) && is_primary {
+            self.defer_to_running_standby(&record).await;
+        }
         let result = match is_primary {
             true => self.reconcile_primary(&programs, revision, &record).await,
             false if record.source.is_some() => self.reconcile_read_replica(&programs, revision, &record).await,
@@ -294,6 +308,7 @@ where
         result?;
         if self.is_started() {
             self.finish_step().await;
+            self.detect_damage().await;
             self.reconcile_size(revision, &record).await?;
         }
         Ok(true)
@@ -319,10 +334,11 @@ where
         Ok(())
     }
 
-    /// Records whether the primary's disk is full, and requests a failover if it is.
+    /// Records whether the primary's disk is full, and requests a failover if it is, or if its files are damaged.
     async fn record_disk_state(&self, revision: u64, record: &DatabaseRecord) {
         let failover_requested = match self.full_since {
             Some(since) => record.group.standby.is_some() && since.elapsed() > FULL_DISK_FAILOVER_DELAY,
+            None if self.is_damaged && record.source.is_none() && record.group.standby.is_some() => true,
             // Withdraws a failover that was requested because of the full disk.
             None => record.failover_requested && !record.is_full,
         };
@@ -425,6 +441,8 @@ where
         if !is_new {
             self.restart_server(programs, record).await?;
         }
+        // A user may have dropped the damaged table.
+        self.is_damaged &= !self.state.is_primary || record.group.standby.is_some();
         // The report precedes the record's update, because a primary that is reported as stopped would fail over.
         self.report_primary(record.group.generation, None);
         self.write_record(revision, &DatabaseRecord { restarted: record.restarts, ..record.clone() }).await.map(|_| ())

@@ -1,7 +1,7 @@
 //! Reads what a server has logged since its start, which explains why it exited.
 
 use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 const TAIL_BYTES: u64 = 4_096;
@@ -17,6 +17,16 @@ impl RunLog {
     /// Marks the current end of the log, for a server that is about to start.
     pub fn begin(path: &Path) -> Self {
         RunLog { path: path.to_owned(), start: fs::metadata(path).map_or(0, |file| file.len()) }
+    }
+
+    /// Reads on from `offset`, which it first moves into this run.
+    pub fn read_from(&self, offset: &mut u64) -> std::io::Result<impl BufRead + use<>> {
+        let mut file = File::open(&self.path)?;
+        let length = file.metadata()?.len();
+        let start = if length < self.start { 0 } else { self.start };
+        *offset = if length < *offset { start } else { start.max(*offset) };
+        file.seek(SeekFrom::Start(*offset))?;
+        Ok(BufReader::new(file.take(length - *offset)))
     }
 
     /// The last lines. Empty if the log can't be read.

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub const INCOMPATIBLE_PARAMETERS: &str = "the server doesn't start with its parameters: ";
 /// The [`crate::Report::problem`] of a standby for whose replay a requested failover has to wait.
 pub const REPLAY_BEHIND: &str = "it hasn't replayed the WAL that it has received";
+/// The [`crate::Report::problem`] of a running primary that has read a damaged page.
+pub const DAMAGED: &str = "the server has read a damaged page";
 /// The [`crate::Report::problem`] of a server that a scenario has switched off.
 pub const NO_POWER: &str = "its zone has no power";
 /// The prefix of the error of a request that needs programs which the host is still downloading.
@@ -30,4 +32,6 @@ pub enum FaultKind {
     NoStandby,
     /// A read replica serves queries, but receives nothing from its source.
     NotReplicating,
+    /// The primary runs with damaged files. From format 10 on.
+    Damaged,
 }

@@ -20,7 +20,7 @@ pub use engine::{Engine, EngineVersion, Origin};
 pub use external::{
     ExternalReplica, ExternalSource, REPLICATION_ROLE_PREFIX, REPLICATION_ROLES, Secret, replication_role,
 };
-pub use fault::{DOWNLOADING, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, NO_POWER, REPLAY_BEHIND};
+pub use fault::{DAMAGED, DOWNLOADING, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, NO_POWER, REPLAY_BEHIND};
 pub use size::{SHARED_BUFFERS_BY_FORMULA, Size};
 
 use breakwater_failover::Group;

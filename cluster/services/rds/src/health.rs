@@ -6,7 +6,7 @@ use crate::instances::external_replica::termination;
 use crate::instances::{is_creating, owner_of};
 use breakwater_meta::records::from_stored;
 use breakwater_sql_contract::{
-    DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, REPLAY_BEHIND, Report,
+    DAMAGED, DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, REPLAY_BEHIND, Report,
 };
 use breakwater_types::NodeName;
 use serde_json::{Value, json};
@@ -73,6 +73,9 @@ pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server
             (None, true) => record.fault.clone().filter(|fault| fault.kind == FaultKind::Down),
         };
     };
+    if report.problem.as_deref() == Some(DAMAGED) {
+        return fault(FaultKind::Damaged, format!("on {node}, {DAMAGED}"));
+    }
     if record.source.is_some() && report.timeline.is_none() && !is_creating(record) && termination(record).is_none() {
         let reason = primary.problem(node).unwrap_or_else(|| "it receives nothing from its source".to_owned());
         return fault(FaultKind::NotReplicating, reason);
@@ -150,6 +153,13 @@ pub fn event(fault: &Fault) -> Event {
                  If its host is permanently lost, turn MultiAZ off and on to get a standby in another zone."
             ),
         ),
+        FaultKind::Damaged => (
+            "failure",
+            format!(
+                "The DB instance has damaged files: {reason}. Restore it to a point in time. Or drop the damaged \
+                 table or index, which its log names, and reboot it."
+            ),
+        ),
         FaultKind::NotReplicating => (
             "read replica",
             format!(
@@ -167,7 +177,7 @@ pub fn recovery_event(kind: FaultKind) -> Option<Event> {
             Some(("recovery", "Recovery of the DB instance is complete.".to_owned()))
         }
         FaultKind::NotReplicating => Some(("read replica", "Replication for the Read Replica resumed.".to_owned())),
-        FaultKind::NoStandby => None,
+        FaultKind::NoStandby | FaultKind::Damaged => None,
     }
 }
 
@@ -208,6 +218,7 @@ fn degradation(record: &DatabaseRecord) -> Option<String> {
         FaultKind::Down | FaultKind::Failed => format!("is down: {reason}"),
         FaultKind::IncompatibleParameters => format!("doesn't start with its parameters: {reason}"),
         FaultKind::NoStandby => format!("has no standby: {reason}"),
+        FaultKind::Damaged => format!("has damaged files: {reason}"),
         FaultKind::NotReplicating => format!("is a read replica that doesn't replicate: {reason}"),
     })
 }

@@ -62,6 +62,8 @@ pub trait Engine {
     async fn run_primary(&mut self, programs: &Self::Programs, record: &DatabaseRecord) -> Result<(), SqlError>;
     /// Checks that the server responds, and returns the timeline that its replicas report while they stream.
     async fn probe(&mut self) -> Result<u32, SqlError>;
+    /// Whether the server has read a page with a wrong checksum since its latest start.
+    async fn has_read_damaged_page(&mut self) -> bool;
     /// Prepares a running primary for its clients, and starts its backups.
     async fn serve(
         &mut self,

@@ -115,7 +115,7 @@ where
         self.report(|report| {
             (report.role, report.generation, report.is_running, report.timeline) =
                 (Role::Primary, generation, true, timeline);
-            report.problem = None;
+            report.problem = self.damage_problem();
         });
     }
 

@@ -13,6 +13,7 @@ pub mod binlog;
 mod config;
 mod copying;
 mod creation;
+mod damage;
 mod dialect;
 mod events;
 mod external;
@@ -64,6 +65,7 @@ const TIMELINE: u32 = 1;
 
 #[derive(Default)]
 pub struct Mysql {
+    damage: damage::DamageScan,
     running: Option<Running>,
     /// Until then a read replica follows its source's primary, because the standby couldn't serve it.
     avoids_standby_until: Option<Instant>,
@@ -156,6 +158,10 @@ impl Engine for Database<Mysql> {
 
     async fn probe(&mut self) -> Result<u32, SqlError> {
         self.running()?.observe().await.map(|()| TIMELINE)
+    }
+
+    async fn has_read_damaged_page(&mut self) -> bool {
+        self.engine.damage.scan(&self.run_log)
     }
 
     async fn serve(&mut self, tools: &Tools, revision: u64, record: &DatabaseRecord) -> Result<(), SqlError> {

@@ -9,7 +9,7 @@ use super::sources::Source;
 use super::stream::{Receiver, Upstream};
 use super::tools::Tools;
 use super::{Mysql, TIMELINE, home};
-use crate::database::{Database, FAILURES_MAX, QUERY_TIMEOUT, State};
+use crate::database::{Database, FAILURES_MAX, HAS_DAMAGED_FILES, QUERY_TIMEOUT, State};
 use crate::error::SqlError;
 use breakwater_sql_contract::{self as contract, DatabaseRecord, ReplicaLag};
 use std::time::Duration;
@@ -55,6 +55,7 @@ impl Database<Mysql> {
         }
         self.failures = 0;
         let result = match &source {
+            Some(_) if self.is_damaged => Ok(Some(HAS_DAMAGED_FILES)),
             Some(source) => self.follow(tools, record, source).await,
             // A source in another account or region may have revoked the replica.
             None if record.external_source.is_some() => self.running()?.stop_receiver().await.map(|()| None),

@@ -56,6 +56,7 @@ use tokio::process::Child;
 use tokio::time::Instant;
 
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
+const CHECKSUMS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct Postgres {
@@ -93,6 +94,7 @@ pub struct Postgres {
     stall: Option<(Option<String>, Instant)>,
     replication_roles: ReplicationRoles,
     slots: slots::Mirroring,
+    checksums_checked_at: Option<Instant>,
 }
 
 /// A replica's `application_name`. It includes the generation, so that the replica can't acknowledge a previous
@@ -243,6 +245,17 @@ impl Engine for Database<Postgres> {
     async fn probe(&mut self) -> Result<u32, SqlError> {
         let timeline = self.query_value("SELECT timeline_id FROM pg_control_checkpoint()", QUERY_TIMEOUT).await?;
         timeline.parse().map_err(|_| SqlError::UnexpectedResponse("a timeline"))
+    }
+
+    async fn has_read_damaged_page(&mut self) -> bool {
+        let is_due = self.engine.checksums_checked_at.is_none_or(|at| at.elapsed() > CHECKSUMS_INTERVAL);
+        if !is_due || !self.is_started() {
+            return false;
+        }
+        self.engine.checksums_checked_at = Some(Instant::now());
+        // The log isn't evidence, because a user can raise any error.
+        let query = "SELECT count(*) FROM pg_stat_database WHERE checksum_last_failure > pg_postmaster_start_time()";
+        self.query_value(query, QUERY_TIMEOUT).await.is_ok_and(|count| count != "0")
     }
 
     async fn serve(&mut self, programs: &Programs, _: u64, record: &DatabaseRecord) -> Result<(), SqlError> {

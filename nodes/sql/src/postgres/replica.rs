@@ -3,7 +3,7 @@
 use super::replay::ReplayState;
 use super::{Postgres, external, replica_name};
 use crate::backoff::Backoff;
-use crate::database::{Database, FAILURES_MAX, QUERY_TIMEOUT, State};
+use crate::database::{Database, FAILURES_MAX, HAS_DAMAGED_FILES, QUERY_TIMEOUT, State};
 use crate::error::SqlError;
 use crate::postgres::config::{Primary, ServerConfig};
 use crate::postgres::diagnosis::is_wal_removed;
@@ -120,6 +120,9 @@ impl Database<Postgres> {
             if self.engine.server.is_none() {
                 return Ok(());
             }
+        }
+        if self.is_damaged && self.source_report(record, &source).await.is_ok_and(|report| report.is_running) {
+            return self.reseed(programs, record, (&source, &primary), HAS_DAMAGED_FILES).await;
         }
         if record.source.is_none() {
             self.mirror_slots(record);
@@ -305,7 +308,7 @@ impl Database<Postgres> {
         // No commit may wait for a replica whose disk is full, which its source keeps refusing, or which is stuck.
         let is_refused = !is_steady && is_wal_removed(&self.run_log.tail());
         let is_stuck = self.engine.replay.state == ReplayState::StandsStill;
-        let timeline = timeline.filter(|_| self.full_since.is_none() && !is_refused && !is_stuck);
+        let timeline = timeline.filter(|_| self.full_since.is_none() && !is_refused && !is_stuck && !self.is_damaged);
         self.report(|report| {
             (report.role, report.generation, report.is_running) = (Role::Replica, generation, true);
             (report.timeline, report.flushed) = (timeline, flushed);

@@ -66,7 +66,8 @@ impl ModifyRequest {
             check_standby_support(ctx)?;
         }
         // While the primary is down, the other host may have the only good copy. A new copy has no password yet.
-        let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
+        let is_up =
+            |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::Damaged | FaultKind::NotReplicating);
         let has_primary = !database.group.is_promoting
             && !database.is_halted()
             && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
