@@ -1,6 +1,7 @@
 """Asynchronous calls: retries, destinations and dead letters."""
 
 import collections
+import concurrent.futures
 import json
 import os
 
@@ -14,6 +15,7 @@ from sqs_lab import allows_service
 pytestmark = pytest.mark.uses("eventbridge", "s3", "sns", "sqs")
 
 DIVIDE = "def handler(event, context):\n    return 12 // event['by']\n"
+TIMED_INIT = "import time\nbegan = time.time()\n{}\ninit = [began, time.time()]\nhandler = lambda *_: init\n"
 CONFIGURE = "put_function_event_invoke_config"
 
 
@@ -123,16 +125,24 @@ def test_a_function_a_topic_a_bus_and_a_bucket_are_destinations(rehearsal_accoun
 
 
 def test_a_burst_initializes_no_more_environments_at_once_than_the_hosts_have_processors(sources):
-    code = "import time\nbegan = time.time()\ntime.sleep(1)\ninit = [began, time.time()]\nhandler = lambda *_: init\n"
+    code = TIMED_INIT.format("while time.time() < began + 1: pass")
     succeeded = sources.queue()
     function = sources.create(code, [PERMISSIONS])
     function.call(CONFIGURE, MaximumRetryAttempts=0, DestinationConfig=destinations(OnSuccess=succeeded.arn))
     for _ in range(32):
         send(function, {})
     inits = {tuple(json.loads(message["Body"])["responsePayload"]) for message in succeeded.consume(32)}
-    concurrent = max(sum(began <= moment < ended for began, ended in inits) for moment, _ in inits)
+    overlap = max(sum(began <= moment < ended for began, ended in inits) for moment, _ in inits)
     # Calls may spread over the three hosts.
-    assert concurrent <= 3 * os.cpu_count()
+    assert overlap <= 3 * os.cpu_count()
+
+
+def test_initializations_that_sleep_do_not_hold_up_a_burst(sources):
+    function = sources.create(TIMED_INIT.format("time.sleep(5)"))
+    with concurrent.futures.ThreadPoolExecutor(12) as pool:
+        inits = set(pool.map(lambda _: tuple(function()), range(12)))
+    first_end = min(ended for _, ended in inits)
+    assert sum(began < first_end for began, _ in inits) > min(os.cpu_count(), 3)
 
 
 def test_throttled_events_wait_and_rehearsal_mode_repeats_some(rehearsal_account):

@@ -96,6 +96,17 @@ impl Cgroup {
         events.and_then(|file| sum_fields(&file, &["oom_kill"])).is_some_and(|kills| kills > 0)
     }
 
+    /// Whether every thread sleeps, so none uses or waits for a processor or a disk. Used processor time wouldn't show
+    /// that on an overloaded host.
+    pub fn is_sleeping(&self) -> bool {
+        let threads = fs::read_to_string(self.paths.unified.join("cgroup.threads")).unwrap_or_default();
+        let is_sleeping = |id: &str| {
+            let status = fs::read(Path::new("/proc").join(id).join("status")).unwrap_or_default();
+            String::from_utf8_lossy(&status).lines().any(|line| line.starts_with("State:\tS"))
+        };
+        !threads.is_empty() && threads.lines().all(is_sleeping)
+    }
+
     /// Adds up the memory of the processes, which needs no controller. It is exact only above `limit_bytes`.
     pub fn measure_bytes(&self, limit_bytes: u64) -> u64 {
         let pids = fs::read_to_string(self.paths.unified.join("cgroup.procs")).unwrap_or_default();

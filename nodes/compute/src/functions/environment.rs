@@ -2,7 +2,7 @@
 
 use super::Functions;
 use super::init::Exit;
-use super::initializations::Slot;
+use super::initializations::{Slot, release_when_sleeping};
 use super::output::Output;
 use super::pool::Call;
 use super::process::{Process, Start};
@@ -104,6 +104,7 @@ fn start_failure(invocation: &Invocation, error: anyhow::Error) -> Result<Outcom
 }
 
 struct Environment {
+    id: u64,
     functions: Arc<Functions>,
     setup: Setup,
     process: Process,
@@ -141,6 +142,7 @@ impl Environment {
         let reporter = Reporter::new(&setup, &functions.host.clock);
         output.report(reporter.init_start(runtime));
         Ok(Environment {
+            id,
             api: RuntimeApi::serve(listener)?,
             functions,
             setup,
@@ -161,7 +163,12 @@ impl Environment {
         if std::mem::replace(&mut self.is_initialized, true) {
             self.output.begin_call(invocation);
         } else {
-            ending = self.run_until(call, started + INIT_TIMEOUT + timeout).await;
+            let cgroup = self.process.cgroup.clone();
+            ending = tokio::select! {
+                ending = self.run_until(call, started + INIT_TIMEOUT + timeout) => ending,
+                never = release_when_sleeping(slot, cgroup) => match never {},
+            };
+            self.functions.pool.lock().set_initialized(self.id, Instant::now());
             if let Some(Fault::Exited(Exit::NotStarted(reason))) = ending.fault {
                 return (start_failure(invocation, anyhow!(reason)), false);
             }
@@ -170,7 +177,6 @@ impl Environment {
             }
             started += *init_duration.insert(started.elapsed().min(INIT_TIMEOUT));
         }
-        drop(slot);
         self.output.report(self.reporter.start(invocation));
         if ending.fault.is_none() {
             let remaining_ms = timeout.saturating_sub(started.elapsed()).as_millis() as i64;

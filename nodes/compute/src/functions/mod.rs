@@ -37,7 +37,7 @@ use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::NodeKind;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use initializations::{Initializations, Slot};
+use initializations::{Assigned, Initializations};
 use parking_lot::Mutex;
 use pool::{Assignment, Pool, Size};
 use serde::Serialize;
@@ -46,7 +46,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OnceCell, oneshot, watch};
+use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
 /// The ids of a function's processes, as at AWS.
@@ -193,26 +193,17 @@ impl Functions {
         let arrived = Instant::now();
         // A runbook's script doesn't wait for a slot, because only a call in the pool can be cancelled.
         let is_script = setup.as_ref().is_some_and(|setup| matches!(setup.code, Code::Inline { .. }));
-        let mut slot: Option<Slot> = None;
         loop {
-            let (reply, response) = oneshot::channel();
-            let may_start = setup.is_some() && (is_script || slot.is_some());
-            let assignment = self.pool.lock().assign(&invocation, room.filter(|_| may_start), reply);
+            let Assigned { assignment, response, slot } = match room.filter(|_| setup.is_some()) {
+                Some(room) if !is_script => self.initializations.assign(&self.pool, &invocation, room, arrived).await,
+                room => Assigned::now(&self.pool, &invocation, room),
+            };
             match assignment {
-                // An environment may become idle meanwhile, so the call is assigned again.
-                Assignment::Refused(Outcome::NeedsSetup) if setup.is_some() => {
-                    let acquired = self.initializations.acquire(&invocation, arrived).await;
-                    if acquired.is_none() {
-                        return encode(Ok(Outcome::HostFull));
-                    }
-                    slot = acquired;
-                    continue;
-                }
                 Assignment::Refused(outcome) => return encode(Ok(outcome)),
-                Assignment::Warm => slot = None,
+                Assignment::Warm => {}
                 Assignment::Cold { id, calls } => {
                     let setup = setup.take().expect("the pool adds an environment only if there is a setup");
-                    tokio::spawn(environment::run(self.clone(), id, *setup, calls, arrived, slot.take()));
+                    tokio::spawn(environment::run(self.clone(), id, *setup, calls, arrived, slot));
                 }
             }
             // A failure would claim that the handler hasn't run.

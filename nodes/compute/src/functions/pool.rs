@@ -3,12 +3,16 @@
 use breakwater_lambda_contract::{Failure, Invocation, Outcome};
 use breakwater_types::AccountId;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 const ENVIRONMENTS_MAX: u64 = 256;
 /// The running calls of one account leave the rest of a host to the others.
 const ACCOUNT_PERCENT_MAX: u64 = 75;
+/// An environment counts as new for this long after its initialization, which is enough for many short calls.
+const NEW_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
@@ -77,6 +81,7 @@ struct Member {
     /// The current call's request id, and its signal.
     running: Option<(String, Arc<Notify>)>,
     last_used: u64,
+    initialized: Option<Instant>,
     /// It stops after its current call.
     is_retired: bool,
 }
@@ -104,6 +109,8 @@ pub struct Pool {
     /// It orders the ends of calls.
     sequence: u64,
     count: watch::Sender<usize>,
+    /// The calls that wait for an environment.
+    waiters: Vec<(Arc<Invocation>, Weak<Notify>)>,
 }
 
 impl Pool {
@@ -145,6 +152,7 @@ impl Pool {
             calls: sender,
             running: None,
             last_used: self.sequence,
+            initialized: None,
             is_retired: false,
         };
         member.start(call);
@@ -167,13 +175,36 @@ impl Pool {
         true
     }
 
+    /// Returns a signal for each time that an environment of the call's version becomes idle.
+    pub fn watch_idle(&mut self, invocation: &Arc<Invocation>) -> Arc<Notify> {
+        self.waiters.retain(|(_, idle)| idle.strong_count() > 0);
+        let idle = Arc::new(Notify::new());
+        self.waiters.push((invocation.clone(), Arc::downgrade(&idle)));
+        idle
+    }
+
+    pub fn set_initialized(&mut self, id: u64, now: Instant) {
+        if let Some(member) = self.members.get_mut(&id) {
+            member.initialized = Some(now);
+        }
+    }
+
+    /// Whether an environment of the call's version is initializing, or has only just finished that.
+    pub fn has_new_environment(&self, invocation: &Invocation, now: Instant) -> bool {
+        let is_new = |member: &Member| member.initialized.is_none_or(|initialized| now < initialized + NEW_DURATION);
+        self.members.values().any(|member| member.has_version(invocation) && !member.is_retired && is_new(member))
+    }
+
     /// Ends an environment's call.
     pub fn release(&mut self, id: u64, is_reusable: bool) {
         self.sequence += 1;
+        self.waiters.retain(|(_, idle)| idle.strong_count() > 0);
         match self.members.get_mut(&id) {
             Some(member) if is_reusable && !member.is_retired => {
                 member.running = None;
                 member.last_used = self.sequence;
+                let waiters = self.waiters.iter().filter(|(invocation, _)| member.has_version(invocation));
+                waiters.filter_map(|(_, idle)| idle.upgrade()).for_each(|idle| idle.notify_one());
             }
             _ => self.remove(id),
         }
@@ -212,7 +243,7 @@ pub mod tests {
     use super::*;
 
     /// A host has room for four environments.
-    const ROOM: Room =
+    pub const ROOM: Room =
         Room { size: Size { memory_mib: 128, disk_mib: 0 }, capacity: Size { memory_mib: 512, disk_mib: 0 } };
 
     pub fn invocation(account: u8, function: &str) -> Invocation {
