@@ -4,7 +4,7 @@ use super::configuration::Destination;
 use super::event::QueuedEvent;
 use super::{QUEUES, REGION_EVENTS_MAX, SERVICE_PRINCIPAL};
 use crate::prelude::*;
-use breakwater_meta::MetaError;
+use breakwater_meta::{MetaError, Txn};
 use breakwater_resources::functions::{Invocation, InvocationType, Invoker};
 use breakwater_resources::queues::{Source, trace_attributes};
 use breakwater_resources::{Delivered, Delivery, Envelope, Outbox, Platform};
@@ -60,14 +60,7 @@ impl Delivery for PublishEvents {
         let deadline = Instant::now() + TIMEOUT;
         match Destination::of(&first.topic_arn) {
             Destination::Topic => return publish(ctx, batch, deadline).await,
-            Destination::Function => {
-                let calls = Vec::from_iter(
-                    batch.iter().map(|event| invoke(ctx, source, &first.topic_arn, Some(event), deadline)),
-                );
-                let results = join_all(calls).await;
-                let count = results.iter().take_while(|result| result.is_ok()).count();
-                return results[0].clone().map(|()| Delivered::first(count));
-            }
+            Destination::Function => return invoke_batch(ctx, batch, deadline).await,
             Destination::EventBus => {
                 let events = batch.iter().filter_map(|event| event.record.for_bus(event.revision)).collect();
                 ctx.notifier.bus.put(events, deadline).await?;
@@ -143,6 +136,38 @@ pub(super) async fn invoke(
         Err(error) if error.code == "RecursiveInvocationException" => Ok(()),
         result => result.map(drop),
     }
+}
+
+/// The calls are concurrent. The outbox deletes only the events before the first failure, so this deletes the accepted
+/// ones after it.
+async fn invoke_batch(
+    ctx: &Context,
+    batch: &[Versioned<QueuedEvent>],
+    deadline: Instant,
+) -> Result<Delivered, AwsError> {
+    let (queued, first) = (&ctx.notifier.queued, &batch[0].record);
+    // The outbox's worker may still list events that were deleted here. It stops when it reaches one.
+    let length = 1 + batch[1..].iter().take_while(|event| queued.get(&event.key).is_some()).count();
+    let source = (&first.account, &*first.bucket);
+    let calls = Vec::from_iter(
+        batch[..length].iter().map(|event| invoke(ctx, source, &first.topic_arn, Some(event), deadline)),
+    );
+    let results = join_all(calls).await;
+    let count = results.iter().take_while(|result| result.is_ok()).count();
+    let success =
+        Vec::from_iter((count..length).filter(|index| results[*index].is_ok()).map(|index| batch[index].delete()));
+    if !success.is_empty() {
+        let deadline = Instant::now() + TIMEOUT;
+        match ctx.meta.txn(Txn { success, ..Txn::default() }, deadline).await {
+            Ok(outcome) => {
+                queued.wait_for(outcome.revision, deadline).await;
+            }
+            Err(error) => {
+                tracing::warn!(bucket = first.bucket, %error, "failed to delete delivered events, they will be repeated");
+            }
+        }
+    }
+    results[0].clone().map(|()| Delivered::first(count))
 }
 
 /// Each event is deleted in the transaction that stores its message, so a deposed leader doesn't publish it again.

@@ -3,7 +3,9 @@
 use super::{AdvanceRestores, ApplyLifecycleRules, CollectGarbage, ReplicateObjects};
 use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_meta::records::{NodeRecord, node_key, to_stored};
+use breakwater_resources::functions::{FunctionResponse, FunctionRunner, Invocation, Script};
 use breakwater_s3::checksums::Expected;
+use breakwater_s3::notifications::{PublishEvents, QUEUES, QueuedEvent};
 use breakwater_s3::piece::SPLIT_BYTES;
 use breakwater_s3::prelude::*;
 use breakwater_s3::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending_key};
@@ -12,7 +14,9 @@ use breakwater_s3::versions::Plan;
 use breakwater_service_testkit::TestNode;
 use breakwater_types::NodeKind;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use std::collections::HashMap;
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -208,4 +212,56 @@ async fn staged_blobs_are_collected_unless_they_are_leased_or_committed() {
     }
     assert!(!ctx.commit_staged(&renewed(&call), &account, Plan::default(), &mut expired).await.unwrap());
     assert_eq!(count_blobs(&ctx, &names[0]).await, 2);
+}
+
+/// Counts the calls for each request id, and throttles the first call for two of them.
+#[derive(Default)]
+struct ThrottlingRunner(Mutex<BTreeMap<String, usize>>);
+
+impl FunctionRunner for ThrottlingRunner {
+    fn invoke<'i>(&'i self, call: Invocation<'i>, _: Instant) -> BoxFuture<'i, Result<FunctionResponse, AwsError>> {
+        let event: Value = serde_json::from_slice(&call.payload).unwrap();
+        let id = event["RequestId"].as_str().unwrap();
+        let mut counts = self.0.lock().unwrap();
+        let count = counts.entry(id.to_owned()).or_default();
+        *count += 1;
+        let is_throttled = *count == 1 && ["00", "12"].contains(&id);
+        let result = if is_throttled { Err(AwsError::throttling()) } else { Ok(FunctionResponse::default()) };
+        Box::pin(std::future::ready(result))
+    }
+
+    fn run_script(&self, _: Script) -> BoxFuture<'_, Result<FunctionResponse, AwsError>> {
+        unreachable!("S3 runs no scripts")
+    }
+}
+
+#[tokio::test]
+async fn events_that_a_function_accepts_after_a_throttled_one_are_not_repeated() {
+    let (node, ctx, bucket) = start_with_bucket().await;
+    let runner = Arc::new(ThrottlingRunner::default());
+    node.platform.functions.provide(runner.clone());
+    for number in 0..20 {
+        let event = QueuedEvent {
+            account: bucket.account.clone(),
+            bucket: bucket.name.clone(),
+            topic_arn: "arn:aws:lambda:us-east-1:111122223333:function:f".to_owned(),
+            unix_ms: ctx.clock.unix_ms(),
+            request_id: format!("{number:02}"),
+            object: None,
+            trace_header: None,
+            requester: String::new(),
+            details: None,
+        };
+        node.put(format!("{QUEUES}photos/f/{number:02}").into_bytes(), to_stored(&event).unwrap()).await.unwrap();
+    }
+    let queued = node.platform.mirror(QUEUES.as_bytes());
+    node.sync(&queued).await.unwrap();
+    let deadline = Instant::now() + Duration::from_secs(50);
+    while queued.count_prefix(QUEUES.as_bytes()) > 0 {
+        assert!(Instant::now() < deadline);
+        node.run_once(&PublishEvents::task(&node.platform, &ctx)).await.unwrap();
+        node.sync(&queued).await.unwrap();
+    }
+    let counts = Vec::from_iter(runner.0.lock().unwrap().values().copied());
+    assert_eq!(counts, Vec::from_iter((0..20).map(|number| if [0, 12].contains(&number) { 2 } else { 1 })));
 }
