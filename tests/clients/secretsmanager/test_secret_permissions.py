@@ -96,7 +96,7 @@ def test_a_new_key_encrypts_the_current_pending_and_previous_versions_again(secr
 
     before = versions()
     secrets.update_secret(SecretId=secret, KmsKeyId=new)
-    assert versions() == [one | {"KmsKeyIds": [old if one["VersionStages"] == ["custom"] else new]} for one in before]
+    assert versions() == [one | {"KmsKeyIds": [old] if one["VersionStages"] == ["custom"] else [old, new]} for one in before]
     kms.disable_key(KeyId=old)
     until(lambda: outcome(secrets.get_secret_value, SecretId=secret, VersionStage="custom"), "DecryptionFailure".__eq__)
     for stage, text in ("AWSPREVIOUS", "first"), ("AWSCURRENT", "AWSCURRENT"), ("AWSPENDING", "AWSPENDING"):
@@ -111,3 +111,39 @@ def test_a_version_keeps_its_key_if_the_caller_may_not_encrypt_it_again(secrets,
     user.client("secretsmanager").update_secret(SecretId=secret, KmsKeyId=new)
     assert secrets.describe_secret(SecretId=secret)["KmsKeyId"] == new
     assert [one["KmsKeyIds"] for one in secrets.list_secret_version_ids(SecretId=secret)["Versions"]] == [[old]]
+
+
+def test_readers_can_use_the_previous_keys_or_the_new_one(secrets, kms, new_key, new_secret, new_user):
+    secret, keys = new_secret(), [new_key(), new_key()]
+    reader = new_user(allow(["secretsmanager:GetSecretValue", "secretsmanager:BatchGetSecretValue"], "*")).client("secretsmanager")
+    for key in keys:
+        secrets.update_secret(SecretId=secret, KmsKeyId=key)
+        assert reader.get_secret_value(SecretId=secret)["SecretString"] == "first"
+
+    other = new_secret(KmsKeyId=keys[0])
+    secrets.update_secret(SecretId=other, KmsKeyId=keys[1])
+    batch = reader.batch_get_secret_value(SecretIdList=[other, secret])
+    assert [one["ARN"] for one in batch["SecretValues"]] == [secret]
+    assert [(one["SecretId"], one["ErrorCode"]) for one in batch["Errors"]] == [(other, DENIED)]
+    old, new = (new_user(allow("secretsmanager:*", "*"), allow("kms:Decrypt", key)).client("secretsmanager") for key in keys)
+    assert [outcome(one.get_secret_value, SecretId=other) for one in (reader, old, new)] == [DENIED, "OK", "OK"]
+
+    # The permission on a disabled key doesn't extend to the enabled one.
+    kms.disable_key(KeyId=keys[0])
+    until(lambda: outcome(old.get_secret_value, SecretId=other), "DecryptionFailure".__eq__)
+    assert outcome(new.get_secret_value, SecretId=other) == "OK"
+
+    secrets.put_secret_value(SecretId=secret, SecretString="second")
+    assert outcome(reader.get_secret_value, SecretId=secret) == DENIED
+
+
+def test_the_largest_values_retain_their_first_key_and_the_last_four(secrets, new_key, new_secret):
+    text, keys = "x" * 65_536, [new_key() for _ in range(6)]
+    secret = new_secret(SecretString=text)
+    for stage in "AWSCURRENT", "AWSPENDING":
+        secrets.put_secret_value(SecretId=secret, SecretString=text, VersionStages=[stage])
+    for key in keys:
+        secrets.update_secret(SecretId=secret, KmsKeyId=key)
+    versions = secrets.list_secret_version_ids(SecretId=secret)["Versions"]
+    assert [one["KmsKeyIds"] for one in versions] == [["DefaultEncryptionKey", *keys[-4:]]] * 3
+    assert secrets.get_secret_value(SecretId=secret)["SecretString"] == text

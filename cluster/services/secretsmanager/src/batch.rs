@@ -1,9 +1,10 @@
 //! BatchGetSecretValue. Each secret is authorized as for GetSecretValue, and fails by itself.
 
+use crate::decryption_keys::{DecryptionKeys, next_decision};
 use crate::list::Filter;
 use crate::prelude::*;
 use crate::record::secrets_prefix;
-use crate::secret::{condition_keys, key_permission};
+use crate::secret::condition_keys;
 use crate::versions::CURRENT;
 use breakwater_aws::Decisions;
 use breakwater_resources::{ListQuery, Names, list};
@@ -23,27 +24,28 @@ pub struct Request {
     results: Vec<(String, Result<Readable, AwsError>)>,
     #[serde(skip)]
     next: Option<String>,
-    /// For each part, the index of its secret.
-    #[serde(skip)]
-    part_owners: Vec<usize>,
 }
 
 pub struct BatchGetSecretValue;
 
-/// A secret, and the key of its current value unless that is the default key.
-type Readable = (Secret, Option<Arc<Key>>);
+/// A secret, and the keys of its current value.
+struct Readable {
+    secret: Secret,
+    keys: DecryptionKeys,
+    /// The ARNs of those that the caller may decrypt with.
+    allowed_keys: Vec<String>,
+}
 
-fn permissions<'r>(call: &Call, (secret, key): &'r Readable) -> Vec<Part<'r>> {
+fn permissions<'r>(call: &Call, Readable { secret, keys, .. }: &'r Readable) -> Vec<Part<'r>> {
     let read =
         secret.permission("secretsmanager:GetSecretValue", |keys| keys.set("secretsmanager:VersionStage", CURRENT));
-    let key = key.as_ref().and_then(|key| key_permission(call, "kms:Decrypt", key, Some(&secret.arn)));
-    [read].into_iter().chain(key).collect()
+    [read].into_iter().chain(keys.parts(call, secret)).collect()
 }
 
 impl Context {
     async fn readable(&self, call: &Call, secret: Secret) -> Result<Readable, AwsError> {
-        let key = self.key_of_version(call, &secret, secret.record.selected(None, None)).await?;
-        Ok((secret, key))
+        let keys = self.decryption_keys(call, &secret, secret.record.selected(None, None)).await?;
+        Ok(Readable { secret, keys, allowed_keys: Vec::new() })
     }
 }
 
@@ -94,10 +96,6 @@ impl Operation for BatchGetSecretValue {
                 ));
             }
         }
-        for (n, (_, result)) in request.results.iter().enumerate() {
-            let Ok(readable) = result else { continue };
-            request.part_owners.extend(permissions(call, readable).iter().map(|_| n));
-        }
         Ok(())
     }
 
@@ -107,9 +105,13 @@ impl Operation for BatchGetSecretValue {
     }
 
     fn decided(request: &mut Request, decisions: Decisions) -> Result<(), AwsError> {
-        for (n, decision) in request.part_owners.iter().zip(decisions) {
-            if let (Err(refused), Some((_, result))) = (decision, request.results.get_mut(*n)) {
-                *result = Err(refused);
+        let mut decisions = decisions.into_iter();
+        for (_, result) in &mut request.results {
+            let Ok(readable) = result else { continue };
+            let read = next_decision(&mut decisions);
+            match read.and(readable.keys.decided(&mut decisions)) {
+                Ok(keys) => readable.allowed_keys = keys,
+                Err(refused) => *result = Err(refused),
             }
         }
         Ok(())
@@ -123,7 +125,7 @@ impl Operation for BatchGetSecretValue {
         let (mut values, mut errors) = (Vec::new(), Vec::new());
         for (id, result) in request.results {
             let value = match result {
-                Ok((secret, _)) => ctx.value(call, &secret, None, None).await,
+                Ok(readable) => ctx.value(call, &readable.secret, None, None, &readable.allowed_keys).await,
                 Err(e) => Err(e),
             };
             match value {

@@ -1,9 +1,9 @@
 //! The state that Secrets Manager's operations share, and how they find and change secrets.
 
 use crate::bus_events::label_events;
-use crate::errors::{decryption_failure, invalid_parameter, not_found};
+use crate::errors::{invalid_parameter, not_found};
 use crate::functions::{Databases, Functions};
-use crate::record::{SecretRecord, VersionRecord, secret_key};
+use crate::record::{SecretRecord, secret_key};
 use crate::secret::Secret;
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
@@ -122,17 +122,6 @@ impl Context {
             Some(key_id) => self.keys.find(account, key_id, call.deadline).await.map(Some),
             None => Ok(None),
         }
-    }
-
-    /// Returns the key of a version's value, unless that is the default key.
-    pub async fn key_of_version(
-        &self,
-        call: &Call,
-        secret: &Secret,
-        version: Option<&VersionRecord>,
-    ) -> Result<Option<Arc<Key>>, AwsError> {
-        let key_id = version.filter(|version| !version.has_default_key).map(|version| version.key.as_str());
-        self.customer_key(call, &secret.scope.account, key_id).await.map_err(decryption_failure)
     }
 
     /// Returns the key that encrypts new values of a secret.

@@ -5,6 +5,7 @@
 mod batch;
 mod bus_events;
 mod context;
+mod decryption_keys;
 mod deletion;
 mod errors;
 mod functions;

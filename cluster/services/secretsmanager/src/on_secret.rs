@@ -2,9 +2,10 @@
 //! key.
 
 use crate::context::Context;
+use crate::decryption_keys::DecryptionKeys;
 use crate::errors::not_found;
 use crate::record::{SecretRecord, VersionRecord};
-use crate::reencryption::Reencryption;
+use crate::reencryption::{AllowedVersion, Reencryption};
 use crate::secret::{Secret, condition_keys, key_permission, placeholder_arn};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Decisions, Operation, Part, Plane};
 use breakwater_kms_contract::Key;
@@ -43,14 +44,17 @@ pub trait OnSecret: 'static {
     }
 
     /// Receives the versions that the caller may encrypt again with that key.
-    fn set_reencrypted(_request: &mut Self::Request, _versions: Vec<String>) {}
+    fn set_reencrypted(_request: &mut Self::Request, _versions: Vec<AllowedVersion>) {}
 
-    /// The version whose value is decrypted. Its key may differ from the secret's current one.
+    /// Receives the ARNs of the keys that the caller may decrypt [`Self::version`] with.
+    fn set_decryption_keys(_request: &mut Self::Request, _keys: Vec<String>) {}
+
+    /// The version whose value is decrypted. Its keys may differ from the secret's current one.
     fn version<'s>(_request: &Self::Request, secret: &'s SecretRecord) -> Option<&'s VersionRecord> {
         secret.selected(None, None)
     }
 
-    /// `key` is the key that the operation uses, unless that is the default one.
+    /// `key` is the key that the operation encrypts with, unless that is the default one.
     fn conditions(_request: &Self::Request, _key: Option<&Key>, _keys: &mut ConditionKeys) {}
 
     /// Sets the keys that depend on the stored secret too.
@@ -88,7 +92,10 @@ pub(crate) use secret_operation;
 pub struct Prepared<R> {
     secret: Option<Secret>,
     key: Option<Arc<Key>>,
+    decryption_keys: DecryptionKeys,
     reencryption: Reencryption,
+    /// How many of the first parts must all be allowed. The others belong to the two fields above.
+    required_parts: usize,
     request: R,
 }
 
@@ -97,7 +104,9 @@ impl<'de, R: Deserialize<'de>> Deserialize<'de> for Prepared<R> {
         R::deserialize(deserializer).map(|request| Prepared {
             secret: None,
             key: None,
+            decryption_keys: DecryptionKeys::default(),
             reencryption: Reencryption::default(),
+            required_parts: 0,
             request,
         })
     }
@@ -107,6 +116,10 @@ pub struct On<T>(PhantomData<T>);
 
 impl<T: OnSecret> On<T> {
     const KEYS: &'static Names = &condition_keys(T::CONDITION_KEYS);
+
+    fn encryption_part<'r>(call: &Call, secret: &Secret, key: Option<&Arc<Key>>) -> Option<Part<'r>> {
+        key_permission(call, "kms:GenerateDataKey", key?, Some(&secret.arn))
+    }
 }
 
 impl<T: OnSecret> Operation for On<T> {
@@ -132,19 +145,23 @@ impl<T: OnSecret> Operation for On<T> {
             return T::if_missing(ctx, call, request).map(drop).ok_or_else(not_found);
         };
         prepared.key = match T::KEY_USE {
-            KeyUse::None => None,
+            KeyUse::None | KeyUse::Decrypts => None,
             KeyUse::Encrypts | KeyUse::Reencrypts => {
                 let key_id = T::kms_key(request).or(secret.record.kms_key.as_deref());
                 ctx.customer_key(call, &secret.scope.account, key_id).await?
             }
-            KeyUse::Decrypts => ctx.key_of_version(call, &secret, T::version(request, &secret.record)).await?,
         };
+        if T::KEY_USE == KeyUse::Decrypts {
+            prepared.decryption_keys = ctx.decryption_keys(call, &secret, T::version(request, &secret.record)).await?;
+        }
         if let Some(key) = &prepared.key
             && T::KEY_USE == KeyUse::Reencrypts
             && T::kms_key(request).is_some()
         {
             prepared.reencryption = ctx.plan_reencryption(call, &secret, key).await?;
         }
+        let has_key_part = Self::encryption_part(call, &secret, prepared.key.as_ref()).is_some();
+        prepared.required_parts = 1 + usize::from(has_key_part);
         prepared.secret = Some(secret);
         Ok(())
     }
@@ -159,22 +176,22 @@ impl<T: OnSecret> Operation for On<T> {
     }
 
     fn parts<'r>(_ctx: &Context, call: &Call, prepared: &'r Self::Request) -> Vec<Part<'r>> {
-        let Prepared { secret, key, reencryption, request } = prepared;
+        let Prepared { secret, key, decryption_keys, reencryption, request, .. } = prepared;
         let Some(secret) = secret else { return Vec::new() };
         let on_secret = secret.permission(T::ACTION, |keys| {
             T::conditions(request, key.as_deref(), keys);
             T::stored_conditions(request, &secret.record, keys);
         });
-        // Only the first action is required.
-        let key_actions = key.iter().zip(Self::FURTHER_ACTIONS);
-        let on_key = key_actions.filter_map(|(key, action)| key_permission(call, action, key, Some(&secret.arn)));
-        [on_secret].into_iter().chain(on_key).chain(reencryption.parts(call, secret)).collect()
+        let required = [on_secret].into_iter().chain(Self::encryption_part(call, secret, key.as_ref()));
+        required.chain(decryption_keys.parts(call, secret)).chain(reencryption.parts(call, secret)).collect()
     }
 
-    fn decided(prepared: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
-        let versions = std::mem::take(&mut prepared.reencryption).decided(&mut decisions);
-        T::set_reencrypted(&mut prepared.request, versions);
-        decisions.into_iter().collect()
+    fn decided(prepared: &mut Self::Request, decisions: Decisions) -> Result<(), AwsError> {
+        let mut decisions = decisions.into_iter();
+        decisions.by_ref().take(prepared.required_parts).collect::<Result<(), AwsError>>()?;
+        T::set_decryption_keys(&mut prepared.request, prepared.decryption_keys.decided(&mut decisions)?);
+        T::set_reencrypted(&mut prepared.request, prepared.reencryption.decided(&mut decisions));
+        decisions.collect()
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, prepared: Self::Request) -> Result<Value, AwsError> {

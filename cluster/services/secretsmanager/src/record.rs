@@ -52,12 +52,24 @@ pub struct VersionRecord {
     pub key: String,
     /// Whether that is an AWS managed key.
     pub has_default_key: bool,
+    /// The keys that have encrypted the value again, oldest first. Set from format 10 on.
+    pub later_keys: Vec<VersionKey>,
 }
 
-/// An encrypted value. The first byte of its plaintext marks it as text or binary.
+/// A key that can decrypt a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionKey {
+    pub arn: String,
+    /// Whether it is an AWS managed key.
+    pub is_default: bool,
+}
+
+/// An encrypted value. The first byte of its plaintext marks it as text or binary. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueRecord {
     pub sealed: Vec<u8>,
+    /// The same value under each of [`VersionRecord::later_keys`], by the key's ARN.
+    pub later: BTreeMap<String, Vec<u8>>,
 }
 
 pub fn secrets_prefix(scope: &Scope) -> Vec<u8> {
@@ -76,6 +88,12 @@ impl VersionRecord {
     /// Whether a rotation has created the version, and has not stored its value yet.
     pub fn is_empty(&self) -> bool {
         self.key.is_empty()
+    }
+
+    /// Returns the keys that can decrypt the value, oldest first.
+    pub fn keys(&self) -> Vec<VersionKey> {
+        let first = VersionKey { arn: self.key.clone(), is_default: self.has_default_key };
+        [first].into_iter().chain(self.later_keys.iter().cloned()).collect()
     }
 }
 

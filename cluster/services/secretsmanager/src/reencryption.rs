@@ -1,37 +1,60 @@
 //! Encrypts AWSCURRENT, AWSPENDING and AWSPREVIOUS again when a secret gets another key.
 //!
-//! As at AWS, a version keeps its key, without an error, if the caller may not decrypt it or may not encrypt with the new
-//! key.
+//! As at AWS, the previous keys can still decrypt them, so that no reader is locked out. A version doesn't get the new key,
+//! without an error, if the caller may not decrypt it or may not encrypt with the new key.
 
+use crate::decryption_keys::{DecryptionKeys, next_decision};
 use crate::prelude::*;
+use crate::record::{VersionKey, value_key};
 use crate::secret::key_permission;
-use crate::versions::{CURRENT, PENDING, PREVIOUS, Sealed};
-use breakwater_aws::Decisions;
+use crate::versions::{CURRENT, PENDING, PREVIOUS};
 use breakwater_meta::Op;
+use breakwater_types::formats::DURABILITY;
+
+/// A version retains its first key and this many later ones. Five ciphertexts of 64 KiB fit in a value of the control
+/// store (1 MiB), and three such values in a transaction (4 MiB).
+const LATER_KEYS_MAX: usize = 4;
 
 /// The versions to encrypt again, before the request is authorized.
 #[derive(Default)]
 pub struct Reencryption {
-    versions: Vec<String>,
-    /// Each permission on a key, with the version that needs it.
-    permissions: Vec<(String, &'static str, Arc<Key>)>,
+    /// The new key, if the caller needs a permission on it.
+    key: Option<Arc<Key>>,
+    versions: Vec<(String, DecryptionKeys)>,
+}
+
+/// A version that the caller may encrypt again.
+pub struct AllowedVersion {
+    id: String,
+    /// The ARNs of the keys that the caller may decrypt it with.
+    keys: Vec<String>,
+}
+
+/// A version's keys and ciphertexts with the new key, which are not stored yet.
+pub struct Reencrypted {
+    id: String,
+    later_keys: Vec<VersionKey>,
+    op: Op,
 }
 
 impl Reencryption {
     pub fn parts<'r>(&self, call: &Call, secret: &Secret) -> Vec<Part<'r>> {
-        let permissions = self.permissions.iter();
-        permissions.filter_map(|(_, action, key)| key_permission(call, action, key, Some(&secret.arn))).collect()
+        let encrypt = self.key.as_ref().and_then(|key| key_permission(call, "kms:Encrypt", key, Some(&secret.arn)));
+        encrypt.into_iter().chain(self.versions.iter().flat_map(|(_, keys)| keys.parts(call, secret))).collect()
     }
 
-    /// Removes the decisions about its parts, which are the last ones. Returns the versions that are allowed.
-    pub fn decided(mut self, decisions: &mut Decisions) -> Vec<String> {
-        let own = decisions.split_off(decisions.len().saturating_sub(self.permissions.len()));
-        for ((version, ..), decision) in self.permissions.iter().zip(own) {
-            if decision.is_err() {
-                self.versions.retain(|other| other != version);
+    /// Consumes the decisions about its parts.
+    pub fn decided(&self, decisions: &mut impl Iterator<Item = Result<(), AwsError>>) -> Vec<AllowedVersion> {
+        let may_encrypt = self.key.is_none() || next_decision(decisions).is_ok();
+        let mut allowed = Vec::new();
+        for (id, keys) in &self.versions {
+            if let Ok(keys) = keys.decided(decisions)
+                && may_encrypt
+            {
+                allowed.push(AllowedVersion { id: id.clone(), keys });
             }
         }
-        self.versions
+        allowed
     }
 }
 
@@ -49,42 +72,53 @@ impl Context {
         key: &Arc<Key>,
     ) -> Result<Reencryption, AwsError> {
         let mut plan = Reencryption::default();
+        if self.formats.active() < DURABILITY {
+            return Ok(plan);
+        }
         for version in &secret.record.versions {
-            if !version.follows_key() || version.key == key.arn {
+            if !version.follows_key() || version.keys().iter().any(|other| other.arn == key.arn) {
                 continue;
             }
-            let previous = match self.keys.find(&secret.scope.account, &version.key, call.deadline).await {
-                // The previous key has been deleted.
+            let keys = match self.decryption_keys(call, secret, Some(version)).await {
+                // Its keys have been deleted.
                 Err(e) if e.status == 400 => continue,
                 result => result?,
             };
-            plan.versions.push(version.id.clone());
-            for (action, key) in [("kms:Decrypt", previous), ("kms:Encrypt", key.clone())] {
-                if key_permission(call, action, &key, Some(&secret.arn)).is_some() {
-                    plan.permissions.push((version.id.clone(), action, key));
-                }
-            }
+            plan.versions.push((version.id.clone(), keys));
+        }
+        if !plan.versions.is_empty() && key_permission(call, "kms:Encrypt", key, Some(&secret.arn)).is_some() {
+            plan.key = Some(key.clone());
         }
         Ok(plan)
     }
 
-    /// Encrypts the values of these versions with another key. It skips those whose own key can't be used.
+    /// Encrypts the values of these versions with one more key. It skips those whose own keys can't be used.
     pub async fn reencrypt(
         &self,
         call: &Call,
         secret: &Secret,
-        versions: &[String],
-        key: Option<&str>,
-    ) -> Result<Vec<Sealed>, AwsError> {
+        versions: &[AllowedVersion],
+        kms_key: Option<&str>,
+    ) -> Result<Vec<Reencrypted>, AwsError> {
         let mut all = Vec::new();
-        for id in versions {
+        for AllowedVersion { id, keys } in versions {
             let Some(version) = secret.record.version(id) else { continue };
-            let plaintext = match self.open(call, secret, version).await {
+            let plaintext = match self.open_with(call, secret, version, keys).await {
                 Err(e) if e.code == "DecryptionFailure" || e.code == "InvalidRequestException" => continue,
                 result => result?,
             };
-            let of = (&secret.scope, &secret.record.id, secret.arn.as_str());
-            all.push(self.seal(call, of, key, id.clone(), &plaintext).await?);
+            let of = (&secret.scope, secret.arn.as_str());
+            let (key, sealed) = self.encrypt(call, of, kms_key, id, &plaintext).await?;
+            let mut value = self.stored_value(call, secret, id).await?;
+            value.later.insert(key.arn.clone(), sealed);
+            let mut later_keys = version.later_keys.clone();
+            later_keys.push(key);
+            if later_keys.len() > LATER_KEYS_MAX {
+                later_keys.remove(0);
+            }
+            value.later.retain(|arn, _| later_keys.iter().any(|key| key.arn == *arn));
+            let op = put(value_key(&secret.scope, &secret.record.id, id), &value)?;
+            all.push(Reencrypted { id: id.clone(), later_keys, op });
         }
         Ok(all)
     }
@@ -103,11 +137,10 @@ impl SecretRecord {
         if current.eq(earlier) { Ok(()) } else { Err((API.conflict)()) }
     }
 
-    /// Returns the write for a version's new ciphertext, unless the version has been deleted.
-    pub fn replace_value(&mut self, sealed: &Sealed) -> Option<Op> {
-        let version = self.versions.iter_mut().find(|version| version.id == sealed.version.id)?;
-        version.key.clone_from(&sealed.version.key);
-        version.has_default_key = sealed.version.has_default_key;
-        Some(sealed.op.clone())
+    /// Returns the write for a version's ciphertexts, unless the version has been deleted.
+    pub fn add_key(&mut self, reencrypted: &Reencrypted) -> Option<Op> {
+        let version = self.versions.iter_mut().find(|version| version.id == reencrypted.id)?;
+        version.later_keys.clone_from(&reencrypted.later_keys);
+        Some(reencrypted.op.clone())
     }
 }

@@ -209,6 +209,7 @@ impl SecretRecord {
                 stages: vec![],
                 key: String::new(),
                 has_default_key: true,
+                later_keys: vec![],
             });
         }
         self.move_stage(PENDING, Some(version));

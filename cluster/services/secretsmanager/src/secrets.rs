@@ -3,6 +3,7 @@
 use crate::context::DEFAULT_KEY_IDS;
 use crate::prelude::*;
 use crate::record::secret_key;
+use crate::reencryption::AllowedVersion;
 use crate::secret::{key_permission, placeholder_arn};
 use crate::versions::{RequestValue, version_id};
 use breakwater_meta::Compare;
@@ -242,7 +243,7 @@ pub struct UpdateRequest {
     r#type: Option<String>,
     /// The versions to encrypt again with `kms_key_id`.
     #[serde(skip)]
-    reencrypted: Vec<String>,
+    reencrypted: Vec<AllowedVersion>,
 }
 
 pub struct UpdateSecret;
@@ -257,7 +258,7 @@ impl OnSecret for UpdateSecret {
         request.kms_key_id.as_deref()
     }
 
-    fn set_reencrypted(request: &mut UpdateRequest, versions: Vec<String>) {
+    fn set_reencrypted(request: &mut UpdateRequest, versions: Vec<AllowedVersion>) {
         request.reencrypted = versions;
     }
 
@@ -305,7 +306,7 @@ impl OnSecret for UpdateSecret {
                 Some(sealed) => record.add(&secret.scope, sealed, &[crate::versions::CURRENT.to_owned()])?,
                 None => vec![],
             };
-            ops.extend(reencrypted.iter().filter_map(|sealed| record.replace_value(sealed)));
+            ops.extend(reencrypted.iter().filter_map(|version| record.add_key(version)));
             Ok((response.clone(), ops))
         })
         .await

@@ -22,11 +22,13 @@ impl OnSecret for ListSecretVersionIds {
         let versions = secret.record.versions.iter().enumerate();
         let versions =
             versions.filter(|(_, version)| with_deprecated || !version.stages.is_empty()).map(|(n, version)| {
-                let key = if version.has_default_key { "DefaultEncryptionKey" } else { &version.key };
+                let keys = version.keys().into_iter();
+                let keys: Vec<String> =
+                    keys.map(|key| if key.is_default { "DefaultEncryptionKey".to_owned() } else { key.arn }).collect();
                 let mut description = json!({
                     "VersionId": version.id,
                     "CreatedDate": seconds(version.created_unix_ms),
-                    "KmsKeyIds": [key],
+                    "KmsKeyIds": keys,
                 });
                 if !version.stages.is_empty() {
                     description["VersionStages"] = json!(version.stages);

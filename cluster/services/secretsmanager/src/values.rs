@@ -9,18 +9,22 @@ pub struct GetRequest {
     secret_id: String,
     version_id: Option<String>,
     version_stage: Option<String>,
+    /// The ARNs of the keys that the caller may decrypt the version with.
+    #[serde(skip)]
+    allowed_keys: Vec<String>,
 }
 
 pub struct GetSecretValue;
 
 impl Context {
-    /// Returns GetSecretValue's response for a version.
+    /// Returns GetSecretValue's response for a version, which it decrypts with one of `allowed_keys`.
     pub async fn value(
         &self,
         call: &Call,
         secret: &Secret,
         id: Option<&str>,
         stage: Option<&str>,
+        allowed_keys: &[String],
     ) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
         let version = secret.record.selected(id, stage).ok_or_else(|| {
@@ -31,7 +35,7 @@ impl Context {
             let message = format!("Secrets Manager can't find the specified secret value for {which}");
             AwsError::client("ResourceNotFoundException", message)
         })?;
-        let plaintext = self.open(call, secret, version).await?;
+        let plaintext = self.open_with(call, secret, version, allowed_keys).await?;
         let mut response = secret.response();
         response["VersionId"] = version.id.as_str().into();
         response["VersionStages"] = json!(version.stages);
@@ -67,6 +71,10 @@ impl OnSecret for GetSecretValue {
         secret.selected(request.version_id.as_deref(), request.version_stage.as_deref())
     }
 
+    fn set_decryption_keys(request: &mut GetRequest, keys: Vec<String>) {
+        request.allowed_keys = keys;
+    }
+
     fn conditions(request: &GetRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
         if let Some(id) = &request.version_id {
             keys.set("secretsmanager:VersionId", id.as_str());
@@ -89,7 +97,8 @@ impl OnSecret for GetSecretValue {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: GetRequest) -> Result<Value, AwsError> {
-        ctx.value(call, &secret, request.version_id.as_deref(), request.version_stage.as_deref()).await
+        let (id, stage) = (request.version_id.as_deref(), request.version_stage.as_deref());
+        ctx.value(call, &secret, id, stage, &request.allowed_keys).await
     }
 }
 

@@ -2,11 +2,12 @@
 
 use crate::errors::decryption_failure;
 use crate::prelude::*;
-use crate::record::{ValueRecord, value_key};
+use crate::record::{ValueRecord, VersionKey, value_key};
 use breakwater_kms_contract::EncryptionContext;
 use breakwater_kms_contract::message::Secret as Plaintext;
 use breakwater_meta::Op;
 use breakwater_types::Scope;
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 pub const CURRENT: &str = "AWSCURRENT";
@@ -89,6 +90,29 @@ impl Context {
         plaintext: &Plaintext,
     ) -> Result<Sealed, AwsError> {
         let (scope, id, arn) = of;
+        let (key, sealed) = self.encrypt(call, (scope, arn), kms_key, &version, plaintext).await?;
+        let op = put(value_key(scope, id, &version), &ValueRecord { sealed, later: BTreeMap::new() })?;
+        let version = VersionRecord {
+            id: version,
+            created_unix_ms: self.clock.unix_ms(),
+            stages: vec![],
+            key: key.arn,
+            has_default_key: key.is_default,
+            later_keys: vec![],
+        };
+        Ok(Sealed { version, op })
+    }
+
+    /// Returns the key and the ciphertext. `of` is the secret's scope and ARN.
+    pub async fn encrypt(
+        &self,
+        call: &Call,
+        of: (&Scope, &str),
+        kms_key: Option<&str>,
+        version: &str,
+        plaintext: &Plaintext,
+    ) -> Result<(VersionKey, Vec<u8>), AwsError> {
+        let (scope, arn) = of;
         let key = self.key(call, &scope.account, kms_key).await?;
         must_be_usable_by_caller(call, &key)?;
         key.must_be_usable(breakwater_kms_contract::spec::KeyUsage::EncryptDecrypt, "GenerateDataKey").map_err(
@@ -100,41 +124,55 @@ impl Context {
                 .with_cause(e)
             },
         )?;
-        let sealed = self.keys.seal(&key, &context(arn, &version), &plaintext.0, call.deadline).await?;
-        let op = put(value_key(scope, id, &version), &ValueRecord { sealed })?;
-        let created_unix_ms = self.clock.unix_ms();
-        let has_default_key = key.record.service.is_some();
-        let version =
-            VersionRecord { id: version, created_unix_ms, stages: vec![], key: key.arn.clone(), has_default_key };
-        Ok(Sealed { version, op })
+        let sealed = self.keys.seal(&key, &context(arn, version), &plaintext.0, call.deadline).await?;
+        Ok((VersionKey { arn: key.arn.clone(), is_default: key.record.service.is_some() }, sealed))
     }
 
+    /// Decrypts a version with any of its keys, for the service's own use.
     pub async fn open(&self, call: &Call, secret: &Secret, version: &VersionRecord) -> Result<Plaintext, AwsError> {
-        let error = match self.decrypt_version(call, secret, version).await {
-            Ok(plaintext) => return Ok(plaintext),
-            Err(error) => error,
-        };
-        // UpdateSecret may have encrypted the value with another key since the secret was read.
-        let current = self.reread(call, secret).await?.record;
-        let Some(changed) = current.version(&version.id).filter(|other| other.key != version.key) else {
-            return Err(error);
-        };
-        self.decrypt_version(call, secret, changed).await
+        let keys: Vec<String> = version.keys().into_iter().rev().map(|key| key.arn).collect();
+        self.open_with(call, secret, version, &keys).await
     }
 
-    async fn decrypt_version(
+    /// Decrypts a version with the first usable key of those with these ARNs.
+    pub async fn open_with(
         &self,
         call: &Call,
         secret: &Secret,
         version: &VersionRecord,
+        keys: &[String],
     ) -> Result<Plaintext, AwsError> {
-        let store_key = value_key(&secret.scope, &secret.record.id, &version.id);
-        let stored = self.store().find::<ValueRecord>(call, store_key).await?.ok_or_else(not_found)?;
-        let key =
-            self.keys.find(&secret.scope.account, &version.key, call.deadline).await.map_err(decryption_failure)?;
+        let value = self.stored_value(call, secret, &version.id).await?;
+        let mut error = None;
+        for arn in keys {
+            let sealed = if *arn == version.key { Some(&value.sealed) } else { value.later.get(arn) };
+            // UpdateSecret may have removed this ciphertext since the secret was read.
+            let Some(sealed) = sealed else { continue };
+            match self.decrypt(call, secret, &version.id, arn, sealed).await {
+                Err(e) if e.status < 500 => error = error.or(Some(e)),
+                result => return result,
+            }
+        }
+        Err(error.unwrap_or_else(API.conflict))
+    }
+
+    pub async fn stored_value(&self, call: &Call, secret: &Secret, version: &str) -> Result<ValueRecord, AwsError> {
+        let store_key = value_key(&secret.scope, &secret.record.id, version);
+        Ok(self.store().find::<ValueRecord>(call, store_key).await?.ok_or_else(not_found)?.record)
+    }
+
+    async fn decrypt(
+        &self,
+        call: &Call,
+        secret: &Secret,
+        version: &str,
+        key_arn: &str,
+        sealed: &[u8],
+    ) -> Result<Plaintext, AwsError> {
+        let key = self.keys.find(&secret.scope.account, key_arn, call.deadline).await.map_err(decryption_failure)?;
         must_be_usable_by_caller(call, &key)?;
         key.must_be_enabled().map_err(decryption_failure)?;
-        self.keys.open(&key, &context(&secret.arn, &version.id), &stored.record.sealed, call.deadline).await
+        self.keys.open(&key, &context(&secret.arn, version), sealed, call.deadline).await
     }
 
     /// Whether the version exists with this value, so that the request is a repeat. Another value is an error.
@@ -233,6 +271,7 @@ mod tests {
             stages: vec![],
             key: String::new(),
             has_default_key: true,
+            later_keys: vec![],
         };
         let sealed = Sealed { version, op: Op::Delete { key: vec![] } };
         let stages: Vec<String> = stages.iter().map(|stage| (*stage).to_owned()).collect();
