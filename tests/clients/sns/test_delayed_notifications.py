@@ -5,6 +5,7 @@ import json
 import time
 
 import pytest
+from botocore.exceptions import BotoCoreError
 from calls import chaos, outcome
 from identities import ONCE, allow, name, policy
 from lambda_lab import Functions
@@ -32,9 +33,15 @@ def throttled(sns):
         subscribe(sns, topic, subscriber, f"/{n}", DeliveryPolicy=SLOW_RETRIES)
     subscriber.server.shutdown()
     subscriber.server.server_close()
+
+    def is_throttled():
+        # So many failing deliveries can overload a small machine.
+        with contextlib.suppress(BotoCoreError):
+            return any(outcome(sns.publish, TopicArn=topic, Message="blocked") == "Throttled" for _ in range(5))
+        return False
+
     try:
-        while outcome(sns.publish, TopicArn=topic, Message="blocked") != "Throttled":
-            time.sleep(0.05)
+        wait_for("SNS throttles", is_throttled, 900)
         yield
     finally:
         sns.delete_topic(TopicArn=topic)

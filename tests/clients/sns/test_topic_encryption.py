@@ -175,3 +175,25 @@ def test_messages_survive_a_failover_while_kms_is_down(region, subscriber):
     assert set(wait_for("the plain message", lambda: subscriber.texts("/"))) == {"plain"}
     region.chaos("start", kms_nodes[0])
     wait_for("all messages", lambda: set(subscriber.texts("/")) == {"plain", *texts})
+
+
+@pytest.mark.long
+def test_an_alarms_notification_is_published_when_kms_returns(region, subscriber):
+    sns, kms, cloudwatch = (region.client(api) for api in ("sns", "kms", "cloudwatch"))
+    key = kms.create_key()["KeyMetadata"]["Arn"]
+    service = allow(["kms:GenerateDataKey*", "kms:Decrypt"], "*", Principal={"Service": "cloudwatch.amazonaws.com"})
+    kms.put_key_policy(KeyId=key, Policy=key_policy(key.split(":")[4], service))
+    topic = sns.create_topic(Name="alarms", Attributes={"KmsMasterKeyId": key})["TopicArn"]
+    subscribe(sns, topic, subscriber, "/all")
+    metric = {"Namespace": "Shop", "MetricName": "orders", "Statistic": "Sum", "Period": 60, "EvaluationPeriods": 1}
+    threshold = {"Threshold": 1, "ComparisonOperator": "GreaterThanThreshold", "TreatMissingData": "ignore"}
+    cloudwatch.put_metric_alarm(AlarmName="orders", AlarmActions=[topic], **metric, **threshold)
+    kms_nodes = [host for host in region.status() if host.startswith("kms-node")]
+    for host in kms_nodes:
+        region.chaos("kill", host)
+
+    cloudwatch.set_alarm_state(AlarmName="orders", StateValue="ALARM", StateReason="KMS is down")
+    assert not subscriber.texts("/all")
+    region.chaos("start", kms_nodes[0])
+    [text] = wait_for("the notification", lambda: subscriber.texts("/all"))
+    assert json.loads(text)["NewStateReason"] == "KMS is down"

@@ -14,6 +14,8 @@ pub const MESSAGES: &[u8] = b"sns/messages/";
 pub const DELIVERIES: &[u8] = b"sns/deliveries/";
 /// The recent messages of FIFO topics: `sns/deduplication/ACCOUNT/REGION/TOPIC/HASH`.
 pub const DEDUPLICATION: &[u8] = b"sns/deduplication/";
+/// The services' messages that wait for KMS: `sns/deferred/ACCOUNT/ID`, with the sender's account. From format 10 on.
+pub const DEFERRED: &[u8] = b"sns/deferred/";
 /// The record of the signing key.
 pub const SIGNING: &[u8] = b"sns/signing";
 
@@ -130,6 +132,21 @@ pub enum MessageKind {
     Notification,
     SubscriptionConfirmation,
     UnsubscribeConfirmation,
+}
+
+/// A service's message that its topic has accepted, and that isn't encrypted with the topic's key yet.
+#[derive(Serialize, Deserialize)]
+pub struct DeferredMessage {
+    pub service: String,
+    pub source_arn: String,
+    /// The scope of the source.
+    pub scope: Scope,
+    pub topic_arn: String,
+    /// A later topic of the same name has not accepted the message.
+    pub topic_created_unix_ms: i64,
+    pub subject: String,
+    pub text: String,
+    pub unix_ms: i64,
 }
 
 /// A pending delivery.

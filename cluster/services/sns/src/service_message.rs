@@ -4,16 +4,17 @@ use crate::context::{Context, SnsArn};
 use crate::encryption::{MessageKey, from_kms};
 use crate::fifo::is_fifo;
 use crate::publish::{SUBJECT_CHARS_MAX, deliveries};
-use crate::record::{Message, MessageKind, Namespace, Subscription, Topic};
-use breakwater_aws::{About, Arn, Authorizer, AwsError, Call};
+use crate::record::{DEFERRED, DeferredMessage, Message, MessageKind, Namespace, Subscription, Topic};
+use breakwater_aws::{About, Arn, Authorizer, Call};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaError, Op, RangeRequest};
 use breakwater_policy::{Caller, CallerKind, Context as ConditionKeys, Named, Policy, Question, Sources, Use, decide};
 use breakwater_resources::resource_policies::for_authorization;
-use breakwater_resources::resource_tags;
+use breakwater_resources::{put, resource_tags};
 use breakwater_service_keys::{Actor, Authority, ServiceCall};
 use breakwater_types::Scope;
+use breakwater_types::formats::DURABILITY;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +22,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 const THROTTLED_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// How long a caller waits for KMS before its message is queued instead.
+const DEFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 const PAGE: usize = 500;
 
@@ -59,6 +62,31 @@ pub struct Publisher {
 }
 
 impl Publisher {
+    /// `scope` is the topic's, and `key_call` gets the data key if it has a KMS key. Only that key can cause a rejection.
+    pub(crate) async fn new(
+        ctx: &Context,
+        scope: Scope,
+        topic: Topic,
+        key_call: ServiceCall<'_>,
+        deadline: Instant,
+    ) -> Result<Result<Publisher, Rejection>, MetaError> {
+        let topic_arn = Namespace(&scope).topic_arn(&topic.name);
+        let key = match ctx.topic_key(&scope, &topic, deadline).await {
+            Ok(Some(key)) => ctx.publisher_key(Actor::Service(key_call), &key, &topic_arn).await.map(Some),
+            Err(e) if e.status >= 500 => return Err(MetaError::NotApplied(e.to_string())),
+            other => other.map(|_| None),
+        };
+        let key = match key.map_err(from_kms) {
+            Ok(key) => key,
+            Err(e) => {
+                let reason = format!("Failed to use the topic's KMS key: {}: {}", e.code, e.message);
+                return Ok(Err(Rejection { reason, is_temporary: e.status >= 500 || e.code == "KMSThrottling" }));
+            }
+        };
+        let subscriptions = all(ctx, &Namespace(&scope).subscriptions(&topic.name), deadline).await?;
+        Ok(Ok(Publisher { scope, topic: topic.name, subscriptions, key }))
+    }
+
     /// Returns the writes that publish a message, or the reason why it is invalid.
     #[boxed]
     pub async fn ops(
@@ -139,29 +167,32 @@ impl ServiceMessage<'_> {
         authorizer.authorize(call, "sns:Publish", &Arn::raw(self.topic_arn), &about).is_ok()
     }
 
-    /// Returns the data key for the message, if the topic has a KMS key.
-    async fn key(
-        &self,
-        ctx: &Context,
-        scope: &Scope,
-        topic: &Topic,
-        deadline: Instant,
-    ) -> Result<Result<Option<MessageKey>, AwsError>, MetaError> {
-        let key = match ctx.topic_key(scope, topic, deadline).await {
-            Ok(Some(key)) => key,
-            Err(e) if e.status >= 500 => return Err(MetaError::NotApplied(e.to_string())),
-            other => return Ok(other.map(|_| None)),
-        };
-        // An outage of KMS must not stop the caller's own change, such as a failover. So it rejects the message, and
-        // leaves the caller half of its time.
+    /// An outage of KMS must not stop the caller's own change, such as a failover, so KMS gets at most half of its time.
+    fn key_call(&self, deadline: Instant) -> ServiceCall<'_> {
         let deadline = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         let authority = Authority::KeyPolicy { principal: self.service, source_arn: self.source_arn };
-        let publisher = Actor::Service(ServiceCall { authority, account: &self.scope.account, deadline });
-        Ok(ctx.publisher_key(publisher, &key, self.topic_arn).await.map(Some))
+        ServiceCall { authority, account: &self.scope.account, deadline }
+    }
+
+    /// Returns the write that queues the message for [`crate::tasks::PublishDeferred`].
+    fn defer(&self, topic_created_unix_ms: i64, unix_ms: i64) -> Result<Vec<Op>, String> {
+        let message = DeferredMessage {
+            service: self.service.to_owned(),
+            source_arn: self.source_arn.to_owned(),
+            scope: self.scope.clone(),
+            topic_arn: self.topic_arn.to_owned(),
+            topic_created_unix_ms,
+            subject: self.subject.clone(),
+            text: self.text.clone(),
+            unix_ms,
+        };
+        let key = [DEFERRED, format!("{}/{}", self.scope.account, Uuid::new_v4()).as_bytes()].concat();
+        put(key, &message).map(|op| vec![op]).map_err(|e| e.to_string())
     }
 
     /// Returns the writes that publish the message. The caller adds them to its own transaction, so the message is
     /// published exactly if that commits. The inner error is the reason why the topic rejects the message.
+    /// While KMS is unavailable, the writes queue the message, and it is published later.
     #[boxed]
     pub async fn ops(&self, ctx: &Context, deadline: Instant) -> Result<Result<Vec<Op>, String>, MetaError> {
         self.ops_as(ctx, None, deadline).await
@@ -177,7 +208,20 @@ impl ServiceMessage<'_> {
         deadline: Instant,
     ) -> Result<Result<Vec<Op>, String>, MetaError> {
         let ops = match self.admit(ctx, role, true, deadline).await? {
-            Ok(publisher) => publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms(), None).await,
+            Ok((scope, topic)) => {
+                let (can_defer, topic_created_unix_ms) = (ctx.formats.active() >= DURABILITY, topic.created_unix_ms);
+                let mut key_call = self.key_call(deadline);
+                if can_defer {
+                    key_call.deadline = key_call.deadline.min(Instant::now() + DEFER_TIMEOUT);
+                }
+                match Publisher::new(ctx, scope, topic, key_call, deadline).await? {
+                    Ok(publisher) => publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms(), None).await,
+                    Err(rejection) if rejection.is_temporary && can_defer => {
+                        self.defer(topic_created_unix_ms, ctx.clock.unix_ms())
+                    }
+                    Err(rejection) => Err(rejection.reason),
+                }
+            }
             Err(rejection) => Err(rejection.reason),
         };
         let service = self.source_arn.split(':').nth(2).unwrap_or_default();
@@ -192,20 +236,22 @@ impl ServiceMessage<'_> {
         role: Option<(&dyn Authorizer, &Call)>,
         deadline: Instant,
     ) -> Result<Result<Publisher, Rejection>, MetaError> {
-        self.admit(ctx, role, false, deadline).await
+        match self.admit(ctx, role, false, deadline).await? {
+            Ok((scope, topic)) => Publisher::new(ctx, scope, topic, self.key_call(deadline), deadline).await,
+            Err(rejection) => Ok(Err(rejection)),
+        }
     }
 
+    /// Returns the topic with its scope, if it accepts the message. Its KMS key isn't checked.
     async fn admit(
         &self,
         ctx: &Context,
         role: Option<(&dyn Authorizer, &Call)>,
         uses_reserve: bool,
         deadline: Instant,
-    ) -> Result<Result<Publisher, Rejection>, MetaError> {
+    ) -> Result<Result<(Scope, Topic), Rejection>, MetaError> {
         let Some((scope, name)) = self.topic() else { return Ok(Err(Rejection::permanent("Topic ARN is invalid"))) };
-        let namespace = Namespace(&scope);
-        let found = ctx.meta.get(&namespace.topic(name), deadline).await?;
-        let Some(topic) = found.and_then(|entry| from_stored::<Topic>(&entry.value).ok()) else {
+        let Some(topic) = find_topic(ctx, &scope, name, deadline).await? else {
             return Ok(Err(Rejection::permanent("Topic does not exist")));
         };
         if is_fifo(&topic.name) {
@@ -223,16 +269,18 @@ impl ServiceMessage<'_> {
         {
             return Ok(Err(Rejection { reason: full.message.into_owned(), is_temporary: true }));
         }
-        let key = match self.key(ctx, &scope, &topic, deadline).await?.map_err(from_kms) {
-            Ok(key) => key,
-            Err(e) => {
-                let reason = format!("Failed to use the topic's KMS key: {}: {}", e.code, e.message);
-                return Ok(Err(Rejection { reason, is_temporary: e.status >= 500 || e.code == "KMSThrottling" }));
-            }
-        };
-        let subscriptions = all(ctx, &namespace.subscriptions(name), deadline).await?;
-        Ok(Ok(Publisher { scope, topic: topic.name, subscriptions, key }))
+        Ok(Ok((scope, topic)))
     }
+}
+
+pub async fn find_topic(
+    ctx: &Context,
+    scope: &Scope,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<Topic>, MetaError> {
+    let found = ctx.meta.get(&Namespace(scope).topic(name), deadline).await?;
+    Ok(found.and_then(|entry| from_stored(&entry.value).ok()))
 }
 
 async fn all<T: DeserializeOwned>(ctx: &Context, prefix: &[u8], deadline: Instant) -> Result<Vec<T>, MetaError> {
