@@ -13,6 +13,7 @@ use super::tools::Tools;
 use super::{Mysql, archive, events, home, iam_auth, logs, parameters, relay_logs, tls};
 use crate::database::{Database, QUERY_TIMEOUT};
 use crate::error::SqlError;
+use crate::run_log::RunLog;
 use breakwater_sql_contract::DatabaseRecord;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -162,6 +163,7 @@ impl Database<Mysql> {
         }
         let address = Some(SocketAddr::new(self.host.address, record.port()));
         let config = ServerConfig { address, settings: record.settings.clone(), overrides };
+        self.run_log = RunLog::begin(&self.log());
         let mut server = Server::start(tools, &self.files, record, &config, &self.log()).await?;
         self.exited_at = None;
         let ready = self.unless_superseded(record, record, server.wait_until_ready(&self.files, record)).await;
