@@ -14,7 +14,7 @@ use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_resources::functions::Functions;
 use breakwater_resources::service_group::ServiceGroup;
 use breakwater_resources::{
-    Api, Change, Evaluator, Limits, Location, Paging, Platform, ResourceKind, ServiceContext, Tagging,
+    Api, Change, Drops, Evaluator, Limits, Location, Paging, Platform, ResourceKind, ServiceContext, Tagging,
 };
 use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use breakwater_types::{Formats, SharedClock};
@@ -53,6 +53,7 @@ pub struct Context {
     pub(crate) regional_principal: &'static str,
     pub(crate) keys: ServiceKeys,
     pub(crate) data_keys: DataKeyCache,
+    pub(crate) drops: Arc<Drops>,
     /// The service's own metrics.
     pub(crate) metrics: Arc<Minute>,
     /// Sends those of metric filters.
@@ -108,6 +109,7 @@ impl Context {
                 LogService { machine: Arc::default(), clock: clock.clone(), bytes_max },
             ),
             blobs: platform.blobs.clone(),
+            drops: platform.drops.clone(),
             segment_spans: SpanCache::default(),
             clock,
             formats: platform.formats.clone(),

@@ -146,11 +146,8 @@ impl ApplyFilters {
             }
         }
         if incomplete_blocks > 0 {
-            tracing::warn!(
-                group = group.name,
-                incomplete_blocks,
-                "metric filters exceeded a limit or lack the KMS key, skipping events"
-            );
+            let reason = "metric filters exceeded a limit or lack the KMS key";
+            self.0.drops.record(&group.scope.account, "logs", &group.name, incomplete_blocks, &reason);
         }
         Ok(values)
     }
@@ -171,7 +168,9 @@ impl ApplyFilters {
             let batch = DataBatch { source, number: until, data: values.stats.into_iter().map(datum).collect() };
             match ctx.filter_metrics.lock().await.send(&batch, deadline()).await {
                 Ok(()) => {}
-                Err(SendError::Full) => tracing::warn!(group = group.name, "series limit reached, dropping values"),
+                Err(SendError::Full) => {
+                    ctx.drops.record(&group.scope.account, "logs", &group.name, batch.data.len(), &"too many series");
+                }
                 Err(SendError::Unavailable(reason)) => return Err(TaskError::other(reason)),
             }
         }

@@ -14,7 +14,7 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Cont
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
     platform.tasks.spawn(PublishEvents::task(platform, &context));
     platform.tasks.spawn(AdvanceRestores(context.clone()));
-    let access_logs = DeliverAccessLogs::new(context.clone());
+    let access_logs = DeliverAccessLogs::new(context.clone(), platform.drops.clone());
     platform.tasks.spawn(access_logs.clone());
     platform.flushes.add(move || Box::pin(access_logs.clone().flush()));
     platform.tasks.spawn(ReplicateObjects::new(context.clone()));

@@ -2,7 +2,7 @@
 
 use breakwater_aws::AwsError;
 use breakwater_resources::queues::is_transient;
-use breakwater_resources::{Pass, Task, TaskError};
+use breakwater_resources::{Drops, Pass, Task, TaskError};
 use breakwater_s3::Context;
 use breakwater_s3::logging::{Batch, BatchKey, LogTarget};
 use bytes::Bytes;
@@ -21,6 +21,7 @@ const CONCURRENCY_MAX: usize = 8;
 #[derive(Clone)]
 pub struct DeliverAccessLogs {
     ctx: Arc<Context>,
+    drops: Arc<Drops>,
     /// It is held while batches are out of the buffer, so that a flush waits for them too.
     delivering: Arc<Mutex<()>>,
 }
@@ -53,8 +54,8 @@ impl Task for DeliverAccessLogs {
 }
 
 impl DeliverAccessLogs {
-    pub fn new(ctx: Arc<Context>) -> DeliverAccessLogs {
-        DeliverAccessLogs { ctx, delivering: Arc::default() }
+    pub fn new(ctx: Arc<Context>, drops: Arc<Drops>) -> DeliverAccessLogs {
+        DeliverAccessLogs { ctx, drops, delivering: Arc::default() }
     }
 
     /// Delivers all batches, whether they are due or not, and retries those that fail once.
@@ -72,7 +73,7 @@ impl DeliverAccessLogs {
     async fn deliver(&self, key: BatchKey, Batch { lines, dropped_lines }: Batch) {
         let bucket = &*key.bucket;
         if dropped_lines > 0 {
-            tracing::warn!(bucket, dropped_lines, "dropped lines of an access log, because the buffer was full");
+            self.drops.record(&key.account, "s3", bucket, dropped_lines as usize, &"the buffer of access logs is full");
         }
         if lines.is_empty() {
             return;
@@ -83,7 +84,7 @@ impl DeliverAccessLogs {
                 tracing::warn!(bucket, %error, "failed to deliver access log, will retry");
                 self.ctx.access_logs.add(key, &lines);
             }
-            Err(error) => tracing::info!(bucket, %error, "dropped an access log that its target bucket refuses"),
+            Err(error) => self.drops.record(&key.account, "s3", bucket, lines.lines().count(), &error),
         }
     }
 
