@@ -241,7 +241,8 @@ impl HostStatus {
         };
         let condition = self.condition.as_ref().map(|condition| condition.why.clone());
         let alone = || self.control_store.as_ref().and_then(alone);
-        condition.or_else(|| self.reason.clone()).or_else(alone).or_else(node_ended)
+        let damage = || self.rebuilding.then(|| "its store was damaged, and is being copied from its peers".to_owned());
+        condition.or_else(|| self.reason.clone()).or_else(alone).or_else(damage).or_else(node_ended)
     }
 }
 
@@ -482,6 +483,8 @@ mod tests {
         assert_eq!(node.why().as_deref(), Some("its node was started again: signal: 9 (SIGKILL)"));
         node.control_store = Some(json!({"age_ms": 90_000, "silent_ms": 3}));
         assert!(node.why().unwrap().contains("started again"));
+        node.rebuilding = true;
+        assert!(node.why().unwrap().contains("its store was damaged"));
         node.control_store = Some(json!({"age_ms": 90_000, "silent_ms": 20_000}));
         assert_eq!(node.why().as_deref(), Some("control store last heard 90 s ago"));
     }
