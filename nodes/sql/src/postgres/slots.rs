@@ -184,9 +184,10 @@ impl Update {
 }
 
 fn remove(folder: &Path) -> Result<(), SqlError> {
-    Ok(if folder.exists() {
-        remove_tree(folder)?
-    })
+    if folder.exists() {
+        remove_tree(folder)?;
+    }
+    Ok(())
 }
 
 /// The updates of a standby's mirror. Dropping it cancels the one that runs.

@@ -246,10 +246,12 @@ def test_a_rewound_primary_never_uses_its_gtids_again(pair, pool):
 def test_commits_are_released_when_the_standby_reconnects_and_already_has_them(pair, pool, clients):
     def reconnect(acknowledges):
         variable = f"rpl_semi_sync_{'slave' if pair.is_mariadb else 'replica'}_enabled"
-        # MySQL forgets the node's login when its receiver stops.
+        pair.standby.execute("STOP REPLICA IO_THREAD", f"SET GLOBAL {variable} = {acknowledges}")
+        # MySQL forgets the node's login when its receiver stops. A user's can't acknowledge, so the node has to reconnect then.
+        if acknowledges and not pair.is_mariadb:
+            return
         account = "" if pair.is_mariadb else f" USER = '{pair.direct['user']}' PASSWORD = '{pair.direct['password']}'"
-        pair.standby.execute(
-            "STOP REPLICA IO_THREAD", f"SET GLOBAL {variable} = {acknowledges}", f"START REPLICA IO_THREAD{account}")
+        pair.standby.execute(f"START REPLICA IO_THREAD{account}")
         wait_for("the standby streams", lambda: pair.standby.replica_status()["Replica_IO_Running"] == "Yes")
 
     with pair.unsupervised(pair.standby):
