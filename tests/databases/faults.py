@@ -193,7 +193,8 @@ def detect_missing_syncs(engine: Engine) -> None:
                 return_only_standby(primary, standby, writers.progress)
             writers.recovered_pair()
         if lost := writers.lost():
-            print(f"a standby without syncs: {len(writers.commits)} commits acknowledged, {len(lost)} lost, as intended", flush=True)
+            count = len(writers.commits)
+            print(f"a standby without syncs: {count} commits acknowledged, {len(lost)} lost, as intended", flush=True)
             return
     raise SystemExit("the test doesn't detect a standby without syncs")
 
@@ -268,9 +269,11 @@ def finish_copies_after_full_disks(engine: Engine) -> None:
 
 def create_parameter_group(engine: Engine) -> None:
     version = rds.describe_db_engine_versions(**engine.parameters, DefaultOnly=True)["DBEngineVersions"][0]
-    rds.create_db_parameter_group(DBParameterGroupName=NAME, DBParameterGroupFamily=version["DBParameterGroupFamily"], Description=NAME)
+    rds.create_db_parameter_group(
+        DBParameterGroupName=NAME, DBParameterGroupFamily=version["DBParameterGroupFamily"], Description=NAME)
     parameters = [
-        {"ParameterName": name, "ParameterValue": value, "ApplyMethod": "pending-reboot"} for name, value in engine.settings.items()]
+        {"ParameterName": name, "ParameterValue": value, "ApplyMethod": "pending-reboot"}
+        for name, value in engine.settings.items()]
     if parameters:
         # The version may have to be downloaded first.
         wait_for(

@@ -41,7 +41,9 @@ class Mysql(Engine):
         super().__init__(name, version)
         self.settings = {}
         # MySQL refuses such a default.
-        self.new_columns = "ADD id INT AUTO_INCREMENT PRIMARY KEY" + (", ADD token CHAR(36) DEFAULT (uuid())" * (name == "mariadb"))
+        self.new_columns = "ADD id INT AUTO_INCREMENT PRIMARY KEY"
+        if name == "mariadb":
+            self.new_columns += ", ADD token CHAR(36) DEFAULT (uuid())"
 
     def connect(self, address: Address) -> Any:
         return pymysql.connect(
@@ -61,7 +63,8 @@ class Mysql(Engine):
         return True
 
     def cancel_inserts(self, connection: Any) -> None:
-        for (session,) in execute(connection, "SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT INTO numbers%'"):
+        inserting = "SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT INTO numbers%'"
+        for (session,) in execute(connection, inserting):
             with suppress(pymysql.OperationalError):
                 execute(connection, f"KILL QUERY {session}")
 

@@ -52,7 +52,8 @@ def parts(ids):
         resource("SNS::Subscription", TopicArn=ids["Topic"], Protocol="sqs", Endpoint=inbox),
         resource("SNS::TopicInlinePolicy", TopicArn=ids["Topic"], PolicyDocument=allows_account("sns:Publish")),
         resource(
-            "SecretsManager::ResourcePolicy", SecretId=ids["Secret"], ResourcePolicy=allows_account("secretsmanager:GetSecretValue")
+            "SecretsManager::ResourcePolicy", SecretId=ids["Secret"],
+            ResourcePolicy=allows_account("secretsmanager:GetSecretValue")
         ),
         resource("SecretsManager::RotationSchedule", SecretId=ids["Secret"], RotateImmediatelyOnUpdate=False, **rotation),
         resource("EC2::SubnetRouteTableAssociation", SubnetId=ids["Subnet"], RouteTableId=ids["Table"]),

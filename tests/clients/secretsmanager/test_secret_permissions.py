@@ -115,7 +115,8 @@ def test_a_version_keeps_its_key_if_the_caller_may_not_encrypt_it_again(secrets,
 
 def test_readers_can_use_the_previous_keys_or_the_new_one(secrets, kms, new_key, new_secret, new_user):
     secret, keys = new_secret(), [new_key(), new_key()]
-    reader = new_user(allow(["secretsmanager:GetSecretValue", "secretsmanager:BatchGetSecretValue"], "*")).client("secretsmanager")
+    reads = ["secretsmanager:GetSecretValue", "secretsmanager:BatchGetSecretValue"]
+    reader = new_user(allow(reads, "*")).client("secretsmanager")
     for key in keys:
         secrets.update_secret(SecretId=secret, KmsKeyId=key)
         assert reader.get_secret_value(SecretId=secret)["SecretString"] == "first"

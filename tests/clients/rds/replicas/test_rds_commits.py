@@ -98,7 +98,8 @@ def slot(pair):
     pair.query("GRANT rds_replication TO app")
     pair.query("SELECT pg_create_logical_replication_slot('changes', 'test_decoding')")
     yield "changes"
-    wait_for("the slot is free", lambda: pair.query("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'changes' AND NOT active"))
+    wait_for("the slot is free", lambda: pair.query(
+        "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'changes' AND NOT active"))
     pair.query("SELECT pg_drop_replication_slot('changes')")
 
 

@@ -24,6 +24,10 @@ MARKER = b"row-500-"
 SUM = "SELECT count(*), sum(length(text)) FROM kept"
 
 
+def status():
+    return subprocess.run([BREAKWATER, "status"], check=False, capture_output=True, text=True)
+
+
 class Instance:
     def __init__(self, session, engine, **more):
         self.session, self.engine, self.rds = session, engine, session.client("rds", config=ONCE)
@@ -103,8 +107,7 @@ def test_damage_without_a_standby_is_reported_until_the_table_is_dropped(create)
     assert instance.try_query(SUM) is None
 
     def is_reported():
-        status = subprocess.run([BREAKWATER, "status"], check=False, capture_output=True, text=True)
-        return f"{instance.name} of account" in status.stdout and "has damaged files" in status.stdout
+        return any(instance.name in line and "has damaged files" in line for line in status().stdout.splitlines())
 
     wait_for("status reports it", is_reported)
     wait_for("an event reports it", lambda: any("damaged files" in message for message in instance.messages()))
@@ -150,6 +153,6 @@ def test_an_event_survives_a_change_of_the_leader(create):
     instance.rds.stop_db_instance(DBInstanceIdentifier=instance.name)
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
-    wait_for("the region has recovered", lambda: subprocess.run([BREAKWATER, "status"], check=False, capture_output=True).returncode == 0)
+    wait_for("the region has recovered", lambda: status().returncode == 0)
     wait_for("the event", lambda: "DB instance stopped." in instance.messages())
     assert instance.messages().count("DB instance stopped.") == 1
