@@ -15,7 +15,7 @@ from stack_templates import Stack, resource
 from subscribers import Subscriber, subscribe
 
 pytestmark = [
-    pytest.mark.long, pytest.mark.alone, pytest.mark.no_retry,
+    pytest.mark.long, pytest.mark.no_retry,
     pytest.mark.uses("cloudformation", "cloudwatch", "eventbridge", "lambda", "s3", "sqs")]
 
 OUTAGE_S = 600

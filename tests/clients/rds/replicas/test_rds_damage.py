@@ -17,7 +17,7 @@ from databases import available, delete, describe, has_standby, zones
 from identities import ONCE
 from own_region import BREAKWATER, wait_for
 
-pytestmark = [pytest.mark.no_retry, pytest.mark.slow, pytest.mark.alone]
+pytestmark = [pytest.mark.no_retry, pytest.mark.slow]
 
 ROWS = 1_000
 MARKER = b"row-500-"

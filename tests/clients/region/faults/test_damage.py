@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 from own_region import OwnRegion, all_keys, create, load, retried, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.no_retry, pytest.mark.uses("dynamodb", "kms", "s3", "secretsmanager")]
+pytestmark = [pytest.mark.slow, pytest.mark.no_retry, pytest.mark.uses("dynamodb", "s3", "secretsmanager")]
 
 KEYS = {f"key-{n}" for n in range(100)}
 SEEDS = range(1, 41 if os.environ.get("BREAKWATER_LONG") else 5)
