@@ -128,7 +128,9 @@ def restore_to_a_time(engine: Engine, seed: int) -> None:
     target = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     time.sleep(0.1)
     engine.query(f"INSERT INTO restored_{seed} VALUES (3)")
-    rds.restore_db_instance_to_point_in_time(SourceDBInstanceIdentifier=NAME, TargetDBInstanceIdentifier=name, RestoreTime=target)
+    # The call waits for the archive. After a backlog that may exceed its deadline, and this client has no retries.
+    wait_for("the restore is accepted", lambda: rds.restore_db_instance_to_point_in_time(
+        SourceDBInstanceIdentifier=NAME, TargetDBInstanceIdentifier=name, RestoreTime=target))
     ends = ("available", "incompatible-restore")
     wait_for("the restore ends", lambda: describe(name)["DBInstanceStatus"] in ends, CREATION_TIMEOUT_S)
     require(describe(name)["DBInstanceStatus"], "available")

@@ -84,6 +84,15 @@ def test_inputs_are_constant_selected_or_transformed(rule):
     assert {message["Attributes"]["MessageGroupId"] for message in received} == {"g"}
 
 
+def test_an_event_that_would_not_fit_a_queue_is_refused(rule, new_queue):
+    queue = new_queue(Policy=allows_service("events", rule.arn))
+    rule.add_target(queue.arn)
+    for margin, failures in (100, 1), (1_000, 0):
+        entry = {"Source": rule.source, "DetailType": "t", "Detail": json.dumps({"text": "x" * ((1 << 20) - margin)})}
+        assert rule.client.put_events(Entries=[entry])["FailedEntryCount"] == failures
+    assert len(bodies(queue.consume(1))[0]) > (1 << 20) - 1_000
+
+
 def test_a_queue_needs_its_policy_or_a_role(session, rule, new_queue):
     queue = new_queue(Policy=allows_service("events", f"{rule.arn}-other"))
     rule.add_target(queue.arn)

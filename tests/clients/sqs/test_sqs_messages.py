@@ -140,6 +140,17 @@ def test_a_missing_queue_has_the_codes_of_both_protocols(session, sqs, new_queue
 
 
 @pytest.mark.smoke
+def test_a_group_whose_message_is_released_comes_after_the_others(new_queue):
+    queue, received = new_queue(**FIFO), []
+    for group in "ab":
+        queue.send(group, MessageGroupId=group)
+    for _ in range(6):
+        [message] = queue.receive(1)
+        received.append(message["Body"])
+        queue.hide(message, 0)
+    assert received == ["a", "b"] * 3
+
+
 def test_a_send_does_not_unlock_a_group_in_flight(new_queue):
     queue = new_queue(**FIFO)
     queue.send("a1", MessageGroupId="a")

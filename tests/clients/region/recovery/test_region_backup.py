@@ -216,6 +216,37 @@ def damaged(path, damage):
     path.write_bytes(original)
 
 
+@pytest.mark.long
+def test_a_backup_replaces_the_damaged_files_that_it_would_reuse(region):
+    target = Target(region)
+    Bucket(region).client.put_object(Bucket="numbers", Key="large", Body=random.Random(1).randbytes(8 << 20))
+    target.back_up()
+    for path in target.files("pieces/*/*/*"):
+        contents = bytearray(path.read_bytes())
+        contents[len(contents) // 2] ^= 1
+        path.write_bytes(contents)
+    target.back_up("--keep", "1")
+    assert len(target.names()) == 1 and "intact" in region.run("backup", "verify", target.path)
+
+
+@pytest.mark.long
+def test_a_receipt_handle_from_before_a_restore_deletes_no_new_message(region, other):
+    def send_and_receive(sqs, body):
+        sqs.send_message(QueueUrl="orders", MessageBody=body)
+        return sqs.receive_message(QueueUrl="orders", VisibilityTimeout=0)["Messages"][0]["ReceiptHandle"]
+
+    target = Target(region)
+    region.client("sqs").create_queue(QueueName="orders")
+    target.back_up()
+    handle = send_and_receive(region.client("sqs"), "lost")
+    region.run("down", "--wipe")
+    target.restore(other, [])
+    sqs = other.client("sqs")
+    send_and_receive(sqs, "new")
+    sqs.delete_message(QueueUrl="orders", ReceiptHandle=handle)
+    assert [message["Body"] for message in sqs.receive_message(QueueUrl="orders").get("Messages", [])] == ["new"]
+
+
 def test_the_target_reveals_nothing_and_its_damage_is_refused_before_any_change(region, other):
     bucket, target, body = Bucket(region), Target(region), random.Random(1).randbytes(3 << 20)
     bucket.client.put_object(Bucket="numbers", Key=MARKER, Body=body)

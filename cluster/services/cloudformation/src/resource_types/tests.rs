@@ -188,7 +188,8 @@ fn no_type_adopts_an_existing_resource() {
     let listed = [ALWAYS_NEW, SETTINGS].into_iter().flat_map(str::split_whitespace);
     let listed: Vec<String> = listed.map(|name| format!("AWS::{name}")).collect();
     let mut unchecked = Vec::new();
-    for kind in stack_types() {
+    // The CDK's custom resources exist to act on a resource that they name.
+    for kind in stack_types().filter(|kind| !kind.name.starts_with("Custom::")) {
         let none = Properties::new();
         if let Some(existing) = kind.stack_type().calls.existing {
             sent(kind, (existing.requests)(&none));
