@@ -186,14 +186,30 @@ def detect_an_asynchronous_standby(engine: Engine) -> None:
 
 def detect_missing_syncs(engine: Engine) -> None:
     """The standby acknowledges what it hasn't synced, and continues alone after a power loss."""
+    refusals: list[str] = []
+
+    def progress_or_refusal() -> Callable[[], bool]:
+        """Unsynced files may also be too inconsistent for a promotion, which fails a seed just as a loss does."""
+        has_progressed = writers.progress()
+
+        def check() -> bool:
+            messages = [info["Message"] for info in describe().get("StatusInfos", [])]
+            refusals.extend(message for message in messages if "a promotion would lose commits" in message)
+            return bool(refusals or has_progressed())
+
+        return check
+
     # It may be dropped before it returns.
     for _ in range(3):
         with writing(engine) as writers:
             primary, standby = writers.recovered_pair()
             with without_syncs(server_folder(standby, engine.folder)):
                 wait_for("writes", writers.progress())
-                return_only_standby(primary, standby, writers.progress)
+                return_only_standby(primary, standby, progress_or_refusal)
             writers.recovered_pair()
+        if refusals:
+            print("a standby without syncs: it can't be promoted, as intended", flush=True)
+            return
         if lost := writers.lost():
             count = len(writers.commits)
             print(f"a standby without syncs: {count} commits acknowledged, {len(lost)} lost, as intended", flush=True)
