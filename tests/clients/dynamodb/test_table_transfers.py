@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import io
 import json
+import pathlib
 import subprocess
 import time
 import uuid
@@ -360,6 +361,25 @@ def test_transfers_continue_after_the_control_leader_is_killed(region):
     assert len(files) > 1 and len(items) == count
     assert {item["pk"]["S"]: item for item in items} == expected
     wait_for("the removal of the export's copy", lambda: not any(name.startswith("table ") for name in region.groups()))
+
+
+@pytest.mark.long
+def test_long_column_names_do_not_multiply_the_memory_of_an_import(region):
+    def peak_mib():
+        hosts = [host for name, host in region.status().items() if name.startswith("control-node")]
+        files = [pathlib.Path(f"/proc/{host['pid']}/status").read_text() for host in hosts]
+        return max(int(text.split("VmHWM:")[1].split()[0]) for text in files) >> 10
+
+    dynamodb, s3 = region.dynamodb(), region.client("s3")
+    rows = [",".join(["pk", *(letter * 60_000 for letter in "abcde")]), *(f"{n},1,1,1,1,1" for n in range(1_024))]
+    s3.create_bucket(Bucket="transfers")
+    s3.put_object(Bucket="transfers", Key="in", Body=gzip.compress("\n".join(rows).encode()))
+    before_mib = peak_mib()
+    started = dynamodb.import_table(**import_request("transfers", "in", InputCompressionType="GZIP"))
+    arn = started["ImportTableDescription"]["ImportArn"]
+    wait_for("the first items", lambda: dynamodb.describe_import(ImportArn=arn)["ImportTableDescription"]["ImportedItemCount"])
+    # All items together have 300 MB.
+    assert peak_mib() - before_mib < 200
 
 
 def test_a_line_of_json_may_have_several_items(dynamodb, s3, bucket, imported):

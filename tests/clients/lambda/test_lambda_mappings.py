@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 from calls import chaos, outcome, until
 from identities import allow, policy
 from lambda_lab import CONFLICT, DENIED, INVALID, NOT_FOUND
-from lambda_sources import PARTIAL, PERMISSIONS, Sources, change_of, filters, next_report, wait_until_empty
+from lambda_sources import PARTIAL, PERMISSIONS, RECORDER, Journal, Sources, change_of, filters, next_report, wait_until_empty
 
 CREATE = "create_event_source_mapping"
 FAIL_ON_2 = "assert all(record['dynamodb']['NewImage']['n']['N'] != '2' for record in event['Records'])"
@@ -148,6 +148,27 @@ def test_a_stream_is_read_from_latest_and_in_order_through_a_split(sources):
     changes = sorted(map(change_of, journal.records(32)), key=lambda change: change[0])
     assert changes == [(key, version) for key in keys for version in (1, 3, 4, 5)]
     until(lambda: sources.client.get_event_source_mapping(UUID=mapping), lambda it: it["LastProcessingResult"] == "OK", 60)
+
+
+def test_an_empty_list_reports_no_failure(sources):
+    function, journal = sources.recorder("return []")
+    table = sources.table()
+    sources.connect(table, function, StartingPosition="TRIM_HORIZON", BatchSize=1, FunctionResponseTypes=PARTIAL)
+    for number in 1, 2:
+        table.put("a", number)
+    assert numbers(journal.events(2)) == [[1], [2]]
+
+
+def test_a_fifo_batch_stays_in_flight_during_a_start_that_outlasts_its_visibility_timeout(sources):
+    queue, journal = sources.queue(FifoQueue=True, VisibilityTimeout=3), Journal(sources.queue(FifoQueue=True))
+    code = f"import time\ntime.sleep(6)\n{RECORDER}    record(event, context)"
+    function = sources.create(code, [PERMISSIONS], Environment={"Variables": {"JOURNAL": journal.queue.url}}, Timeout=3)
+    sources.connect(queue, function)
+    queue.send("a", MessageGroupId="a", MessageDeduplicationId="a")
+    until(queue.counts, lambda counts: counts[1] == 1, 120)
+    while not journal.read():
+        assert not queue.receive(WaitTimeSeconds=1)
+    assert [record["attributes"]["ApproximateReceiveCount"] for record in journal.records(1)] == ["1"]
 
 
 def test_bisection_isolates_a_bad_record_and_reports_it(sources):

@@ -1,5 +1,7 @@
 """Log groups, streams, tags, resource policies, permissions and encryption."""
 
+import itertools
+import os
 import time
 
 import pytest
@@ -7,7 +9,7 @@ from botocore.config import Config
 from calls import outcome, until
 from ec2_volumes import temporary_account
 from identities import ONCE, allow, name, policy
-from logs_lab import DAY_MS, EXISTS, INVALID, NOT_FOUND, TIMEOUT_S, log_group, messages
+from logs_lab import DAY_MS, EXISTS, HOUR_MS, INVALID, NOT_FOUND, TIMEOUT_S, log_group, messages
 
 pytestmark = pytest.mark.uses("cloudwatch")
 
@@ -286,3 +288,17 @@ def test_metric_filters_wait_for_a_disabled_key_but_not_forever(session, kms, gr
         time.sleep(3)
         kms.enable_key(KeyId=key)
     until(lambda: group.statistic(cloudwatch, "secret" if key_returns else "plain"), lambda total: total == 1, 4 * TIMEOUT_S)
+
+
+@pytest.mark.long
+def test_a_late_stream_does_not_multiply_the_pages_of_a_search(group):
+    group.create_streams("late")
+    for batch in range(200):
+        for stream, start_ms in ("a", 0), ("late", -HOUR_MS):
+            group.put_at([(start_ms + batch * 100 + event, os.urandom(500).hex()) for event in range(100)], stream)
+    pages = group.logs.get_paginator("filter_log_events").paginate(logGroupName=group.name, filterPattern="missing")
+    assert len(list(itertools.islice(pages, 10))) < 10
+
+
+def test_a_test_of_a_filter_is_refused_if_its_response_would_be_too_large(logs):
+    assert outcome(logs.test_metric_filter, filterPattern="[a, ...]", logEventMessages=["x " * 40_000] * 50) == INVALID
