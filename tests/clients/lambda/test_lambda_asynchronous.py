@@ -125,12 +125,12 @@ def test_a_function_a_topic_a_bus_and_a_bucket_are_destinations(rehearsal_accoun
 
 
 def test_a_burst_initializes_no_more_environments_at_once_than_the_hosts_have_processors(sources):
-    code = TIMED_INIT.format("while time.time() < began + 1: pass")
+    code = TIMED_INIT.format("while time.time() < began + 4: pass")
     succeeded = sources.queue()
     function = sources.create(code, [PERMISSIONS])
     function.call(CONFIGURE, MaximumRetryAttempts=0, DestinationConfig=destinations(OnSuccess=succeeded.arn))
-    for _ in range(32):
-        send(function, {})
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        list(pool.map(send, [function] * 32, [{}] * 32))
     inits = {tuple(json.loads(message["Body"])["responsePayload"]) for message in succeeded.consume(32)}
     overlap = max(sum(began <= moment < ended for began, ended in inits) for moment, _ in inits)
     # Calls may spread over the three hosts.

@@ -168,6 +168,7 @@ def test_a_fifo_batch_stays_in_flight_during_a_start_that_outlasts_its_visibilit
     until(queue.counts, lambda counts: counts[1] == 1, 120)
     while not journal.read():
         assert not queue.receive(WaitTimeSeconds=1)
+    wait_until_empty(queue)
     assert [record["attributes"]["ApproximateReceiveCount"] for record in journal.records(1)] == ["1"]
 
 
