@@ -6,10 +6,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from botocore.config import Config
 from botocore.exceptions import ClientError
 from calls import make_table, until
 from overload import CONTROL_NODES, DATA_NODES, SlowRegion, busy_processes
-from own_region import all_keys, create, load, retried, wait_for
+from own_region import DYNAMODB, all_keys, create, load, retried, wait_for
 from stream_readers import Reader
 
 pytestmark = [pytest.mark.alone, pytest.mark.uses("cloudformation", "dynamodb", "ec2", "s3", "sns", "ssm")]
@@ -67,6 +68,17 @@ def test_busy_loops_in_handlers_cost_no_leader_and_are_named(region):
     retried(lambda: region.client("iam").create_user(UserName="after-the-loops"))
     region.wait_whole()
     assert region.leadership() == before
+
+
+@pytest.mark.long
+def test_a_call_that_a_data_node_relays_to_a_stuck_control_node_ends(region):
+    config = Config(retries={"total_max_attempts": 1}, read_timeout=150)
+    iam = region.session().client("iam", endpoint_url=f"http://127.0.0.1:{DYNAMODB + region.offset}", config=config)
+    retried(iam.list_users)
+    region.arm("front.operation=spin@1")
+    with pytest.raises(ClientError) as failure:
+        iam.list_users()
+    assert failure.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
 
 
 def test_a_write_that_commits_after_the_deadline_is_reported_as_done(region):
