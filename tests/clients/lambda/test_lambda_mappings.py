@@ -166,8 +166,12 @@ def test_a_fifo_batch_stays_in_flight_during_a_start_that_outlasts_its_visibilit
     sources.connect(queue, function)
     queue.send("a", MessageGroupId="a", MessageDeduplicationId="a")
     until(queue.counts, lambda counts: counts[1] == 1, 120)
-    while not journal.read():
+
+    def count_calls():
         assert not queue.receive(WaitTimeSeconds=1)
+        return journal.read()
+
+    until(count_calls, bool, 120)
     wait_until_empty(queue)
     assert [record["attributes"]["ApproximateReceiveCount"] for record in journal.records(1)] == ["1"]
 

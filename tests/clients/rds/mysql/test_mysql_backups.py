@@ -233,7 +233,7 @@ def test_a_restore_replays_overlapping_prepared_transactions_on_a_table_without_
             "UPDATE keyless SET word = 'plain' WHERE n = 2", "FLUSH BINARY LOGS")
         second.query("XA ROLLBACK '1'")
         first.query("XA COMMIT '0'")
-    restored = restore_to(rds, instances, source)
+    restored = available(rds, restore_to(rds, instances, source))
     assert query(session, rds, restored, "SELECT word FROM keyless ORDER BY n") == [("prepared",), ("",), ("plain",)]
 
 
