@@ -2,6 +2,9 @@
 
 import contextlib
 import os
+import re
+import select
+import socket
 import threading
 import time
 
@@ -241,6 +244,25 @@ def test_replicas_come_and_go_in_each_shard(elasticache, group):
     wait_for("clients see it", lambda: len(connect(elasticache, group).get_replicas()) == 4)
     elasticache.decrease_replica_count(ReplicaConfiguration=[{"NodeGroupId": "0003", "NewReplicaCount": 1}], **change)
     wait_for("it is gone", lambda: len(connect(elasticache, group).get_replicas()) == 3)
+
+
+@pytest.mark.long
+def test_no_server_meets_another_program_on_the_port_of_a_new_member(elasticache):
+    group = make(elasticache, NumNodeGroups=1, ReplicasPerNodeGroup=2, CacheParameterGroupName="default.redis7.cluster.on")
+    try:
+        wait_for("replicas", lambda: len(connect(elasticache, group).get_replicas()) == 2)
+        server = connect(elasticache, group).get_primaries()[0].redis_connection
+        # Each host has a member, and a shard's members have consecutive ports.
+        buses = re.findall(r" ([0-9.]+):\d+@(\d+)", server.execute_command("CLUSTER", "NODES"))
+        port = max(int(port) for _, port in buses) + 1
+        with contextlib.ExitStack() as stack:
+            strangers = [stack.enter_context(socket.create_server((address, port))) for address, _ in buses]
+            elasticache.increase_replica_count(ReplicationGroupId=group, NewReplicaCount=3, ApplyImmediately=True)
+            # A server waits 15 seconds before it meets an unknown peer.
+            assert select.select(strangers, [], [], 30)[0] == []
+        wait_for("the new replica", lambda: len(connect(elasticache, group).get_replicas()) == 3)
+    finally:
+        elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
 def test_shards_come_and_go_with_their_keys(elasticache):

@@ -23,17 +23,23 @@ class SlowRegion(OwnRegion):
     def control_endpoint(self, host: str) -> str:
         return self.front_of(host).replace(f":{DYNAMODB}", f":{FRONT}")
 
+    def address(self, host: str) -> str:
+        return self.front_of(host).removeprefix("http://").removesuffix(f":{DYNAMODB}")
+
+    def call_admin(self, host: str, path: str, body: str) -> None:
+        connection = http.client.HTTPConnection(host)
+        connection.sock = socket.socket(socket.AF_UNIX)
+        with contextlib.closing(connection):
+            connection.sock.settimeout(60)
+            connection.sock.connect(str(self.folder(host) / "run" / f"{host.rpartition('-')[0]}.sock"))
+            connection.request("POST", path, body)
+            response = connection.getresponse()
+            assert response.status == 200, response.read()
+
     def arm(self, plan: str, hosts: Sequence[str] = CONTROL_NODES) -> None:
         """Replaces the fault plans of these nodes."""
         for host in hosts:
-            connection = http.client.HTTPConnection(host)
-            connection.sock = socket.socket(socket.AF_UNIX)
-            with contextlib.closing(connection):
-                connection.sock.settimeout(60)
-                connection.sock.connect(str(self.folder(host) / "run" / f"{host.rpartition('-')[0]}.sock"))
-                connection.request("POST", "/faults/arm", plan)
-                response = connection.getresponse()
-                assert response.status == 200, response.read()
+            self.call_admin(host, "/faults/arm", plan)
 
     def patient_client(self, service: str, attempts: int = 1) -> Any:
         """Waits for a response as long as AWS's clients do by default."""
