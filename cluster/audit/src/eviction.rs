@@ -145,7 +145,7 @@ impl Reader<'_> {
     }
 }
 
-/// It caches the shares of each closed segment, with the size that the segment had.
+/// It caches the shares of each segment, with the size that the segment had.
 #[derive(Default)]
 pub(crate) struct Planner(BTreeMap<u64, (u64, Shares)>);
 
@@ -164,7 +164,7 @@ impl Planner {
             return Ok(Vec::new());
         }
         self.0.retain(|number, (size, _)| segments.get(number).is_some_and(|segment| segment.bytes == *size));
-        for (number, segment) in segments.iter().rev().skip(1) {
+        for (number, segment) in segments {
             if !self.0.contains_key(number) {
                 self.0.insert(*number, (segment.bytes, reader.shares(segment)?));
             }
@@ -175,7 +175,9 @@ impl Planner {
         }
         let Some((account, _)) = totals.into_iter().max_by_key(|(_, total)| *total) else { return Ok(Vec::new()) };
         let oldest = self.0.iter().find(|(_, (_, shares))| shares.contains_key(account));
-        let Some((&number, (_, shares))) = oldest else { return Ok(Vec::new()) };
+        // The open segment counts towards the totals, but loses nothing until it is closed.
+        let closed = oldest.filter(|(number, _)| segments.keys().next_back() != Some(number));
+        let Some((&number, (_, shares))) = closed else { return Ok(Vec::new()) };
         let segment = &segments[&number];
         if segment.first + segment.events > delivered.saturating_add(1) && bytes <= bytes_max.saturating_mul(2) {
             return Ok(Vec::new());
@@ -253,6 +255,17 @@ mod tests {
             (page.events.len(), page.lost)
         };
         assert_eq!([deliver(&quiet), deliver(&noisy)], [(19, false), (5 * 98, true)]);
+    }
+
+    #[test]
+    fn a_flood_in_the_open_segment_evicts_nothing_of_another_account() {
+        let replica = Replica::new();
+        replica.tell(&[keep(0, &[event(0, 0, true)])]);
+        let noisy = AccountId::new("444455556666").unwrap();
+        let failure = |n: i64| Event { account: noisy.clone(), ..event(DAY_MS + n, n as u128, false) };
+        replica.tell(&[keep(DAY_MS, &Vec::from_iter((1..20).map(failure)))]);
+        make_room(&replica, 0, u64::MAX);
+        assert_eq!(replica.machine.segments.read().all.len(), 2);
     }
 
     #[test]
