@@ -44,6 +44,7 @@ mod rehearse;
 mod remote;
 mod root_reset;
 mod sandbox;
+mod scope;
 mod shell;
 mod signed_calls;
 mod start_options;

@@ -62,7 +62,8 @@ pub fn command(program: &OsStr) -> Command {
 
 /// Starts a program in the background after writing its pid file. If this process is interrupted first, or the file
 /// can't be written, the program never runs.
-pub fn start(mut command: Command, file: &Path) -> Result<()> {
+/// It runs in the cgroup of the process `other`.
+pub fn start(mut command: Command, file: &Path, other: Option<u32>) -> Result<()> {
     let mut child = command.spawn().context("/bin/sh")?;
     let mut to_shell = child.stdin.take().context("no pipe to /bin/sh")?;
     let pid = child.id();
@@ -70,6 +71,9 @@ pub fn start(mut command: Command, file: &Path) -> Result<()> {
     std::thread::spawn(move || child.wait());
     let at = started(pid).context("the process exited immediately")?;
     fs::write(file, format!("{pid} {at}\n")).with_context(|| file.display().to_string())?;
+    if let Some(other) = other {
+        crate::scope::join(pid, other);
+    }
     to_shell.write_all(b"\n").context("the process exited immediately")
 }
 
@@ -113,7 +117,7 @@ mod tests {
             command.args(["-c", r#"echo $$ >"$0.new"; mv "$0.new" "$0"; exec sleep 60"#]).arg(output);
             command
         };
-        start(program(&output), &file).unwrap();
+        start(program(&output), &file, None).unwrap();
         wait_for(|| output.exists());
         let pid = running(&file).unwrap();
         assert_eq!(fs::read_to_string(&output).unwrap().trim(), pid.to_string());
@@ -123,7 +127,7 @@ mod tests {
         wait_for(|| running(&file).is_none());
 
         let other = folder.join("other");
-        assert!(start(program(&other), &folder.join("missing/pid")).is_err());
+        assert!(start(program(&other), &folder.join("missing/pid"), None).is_err());
         // The launcher is interrupted before it releases the shell.
         let mut child = program(&other).spawn().unwrap();
         drop(child.stdin.take());

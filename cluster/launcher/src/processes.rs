@@ -20,7 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const AGENT_PID: &str = "agent.pid";
+pub const AGENT_PID: &str = "agent.pid";
 const NODE_PID: &str = "node.pid";
 /// How the host was ended from here.
 const NOTE: &str = "ended";
@@ -344,7 +344,8 @@ impl Driver for Processes {
         });
         command.arg("--config").arg(dir.join("agent.toml")).stdout(log.try_clone()?).stderr(log);
         let build = self.build(host);
-        pid_file::start(command, &self.run_dir(host).join(AGENT_PID))
+        let other_agent = self.hosts.iter().find_map(|other| running(&self.run_dir(other).join(AGENT_PID)));
+        pid_file::start(command, &self.run_dir(host).join(AGENT_PID), other_agent)
             .with_context(|| format!("starting the agent of {}", host.name))?;
         let file = self.run_dir(host).join(BUILD);
         fs::write(&file, self.build_record(host, &build)).with_context(|| file.display().to_string())

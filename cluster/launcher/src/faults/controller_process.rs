@@ -2,6 +2,7 @@
 
 use super::ledger;
 use crate::hosts::Place;
+use crate::processes::AGENT_PID;
 use crate::region::create_folder;
 use crate::{Region, admin_key, pid_file};
 use anyhow::{Context, Result};
@@ -59,7 +60,8 @@ pub fn start(region: &Region) -> Result<()> {
         command.env_remove(variable);
     }
     command.stdout(log.try_clone()?).stderr(log).current_dir("/");
-    pid_file::start(command, &pid_path(region))
+    let agent = |host: &crate::Host| pid_file::running(&host.dir(&region.root).join("run").join(AGENT_PID));
+    pid_file::start(command, &pid_path(region), region.hosts.iter().find_map(agent))
 }
 
 /// Hosts that it has started keep running. Whatever it was doing is in the ledger, and the next controller repeats it.

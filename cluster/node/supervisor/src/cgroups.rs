@@ -1,11 +1,20 @@
 //! Finds the cgroups under which a node may create its own.
+//!
+//! They lie inside the scope, service or container that started the node, so that its limits and its stop cover them.
 
-use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::fs::{Access, AtFlags, CWD, accessat, getxattr};
 use rustix::mount::{MountFlags, mount, mount_remount};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
+/// The child into which a cgroup's processes are moved.
+const LEAF: &str = "nodes";
+/// It has systemd's own process, which must stay there, and it is never stopped.
+const INIT_SCOPE: &str = "init.scope";
+/// A process that forks while it is being moved may leave its child behind.
+const VACATE_ATTEMPTS_MAX: usize = 20;
 
 #[derive(Clone, Debug)]
 pub struct Hierarchies {
@@ -82,9 +91,9 @@ pub fn enable_controllers(directory: &Path) -> bool {
     is_enabled
 }
 
-/// Moves the processes of a container's or a service's own cgroup into a child, so that it can pass on controllers.
+/// Moves a cgroup's processes into a child, so that it can pass on controllers.
 fn vacate(directory: &Path) -> std::io::Result<()> {
-    let child = directory.join("nodes");
+    let child = directory.join(LEAF);
     fs::create_dir_all(&child)?;
     for pid in fs::read_to_string(directory.join("cgroup.procs"))?.lines() {
         // The process may have exited.
@@ -93,22 +102,37 @@ fn vacate(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Those of the node's own cgroup and its parent that are writable.
-fn candidates(own: &OwnCgroup) -> Vec<&Path> {
-    own.directory.ancestors().take(2).filter(|path| path.starts_with(&own.mount_point) && is_writable(path)).collect()
+/// systemd starts a service's later commands in its cgroup, which fails after [`vacate`] unless it is delegated.
+fn may_vacate(directory: &Path) -> bool {
+    let has_flag = |name: &str| getxattr(directory, name, &mut [0_u8; 1][..]).is_ok();
+    // Before version 251, systemd sets no flag that an ordinary user can read. It delegates by changing the owner.
+    let owner = |path: &Path| fs::metadata(path).map(|metadata| metadata.uid()).ok();
+    directory.extension().is_none_or(|kind| kind != "service")
+        || ["user.delegate", "trusted.delegate"].into_iter().any(has_flag)
+        || owner(directory) != directory.parent().and_then(owner)
 }
 
-/// Prefers a cgroup that allows limits. The node's own has processes, so that is usually its parent.
+/// The cgroup of the scope, service or container, if it is writable.
+fn enclosing(own: &OwnCgroup) -> Option<&Path> {
+    let is_leaf = own.directory.ends_with(LEAF) || own.directory.ends_with(INIT_SCOPE);
+    let parent = own.directory.parent().filter(|parent| is_leaf && parent.starts_with(&own.mount_point));
+    parent.into_iter().chain([own.directory.as_path()]).find(|path| is_writable(path))
+}
+
+/// Also enables the controllers that the cgroup has.
 fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
-    let candidates = candidates(own);
-    let has_memory =
-        fs::read_to_string(own.directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
-    // The machine's top cgroup has no type, and may have both processes and controllers.
-    let is_delegated = candidates == [&own.directory] && own.directory.join("cgroup.type").exists();
-    if has_memory && is_delegated {
-        vacate(&own.directory).ok()?;
+    let directory = enclosing(own)?;
+    let has_memory = fs::read_to_string(directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
+    if has_memory && may_vacate(directory) {
+        // The machine's top cgroup has no type, and may have both processes and controllers.
+        let is_top = !directory.join("cgroup.type").exists();
+        for _ in 0..VACATE_ATTEMPTS_MAX {
+            if enable_controllers(directory) || is_top || vacate(directory).is_err() {
+                break;
+            }
+        }
     }
-    candidates.iter().find(|path| has_memory && enable_controllers(path)).or(candidates.first()).map(PathBuf::from)
+    Some(directory.to_owned())
 }
 
 /// A cgroup whose children can have CPU limits, in either version. It mounts nothing.
@@ -134,7 +158,7 @@ fn own_unified(run_dir: &Path, is_privileged: bool) -> Option<OwnCgroup> {
 
 /// Whether a cgroup of v2 is writable. Unlike [`discover`], it moves no process and enables no controller.
 pub fn is_available(run_dir: &Path, is_privileged: bool) -> bool {
-    own_unified(run_dir, is_privileged).is_some_and(|own| !candidates(&own).is_empty())
+    own_unified(run_dir, is_privileged).is_some_and(|own| enclosing(&own).is_some())
 }
 
 /// None if no cgroup of v2 is writable.
@@ -165,6 +189,22 @@ mod tests {
         assert_eq!(find(Some("cpu")), Some(("/sys/fs/cgroup/cpu,cpuacct".into(), true)));
         assert_eq!(find(Some("pids")), None);
         assert_eq!(find(Some("memory")), None);
+    }
+
+    #[test]
+    fn cgroups_are_created_inside_the_scope_and_never_beside_it() {
+        let mount_point = std::env::temp_dir().join(format!("breakwater-scopes-{}", std::process::id()));
+        let scope = mount_point.join("app.slice/run.scope");
+        fs::create_dir_all(scope.join(LEAF)).unwrap();
+        for directory in scope.join(LEAF).ancestors().take(3) {
+            fs::write(directory.join("cgroup.procs"), "").unwrap();
+        }
+        for directory in [scope.clone(), scope.join(LEAF)] {
+            let own = OwnCgroup { mount_point: mount_point.clone(), directory, is_read_only: false };
+            assert_eq!(enclosing(&own), Some(scope.as_path()));
+        }
+        assert!(may_vacate(&scope) && !may_vacate(Path::new("/nonexistent/cron.service")));
+        fs::remove_dir_all(mount_point).unwrap();
     }
 
     #[test]
