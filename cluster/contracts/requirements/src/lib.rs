@@ -1,15 +1,18 @@
 //! What nodes report to `breakwater doctor` about the machine.
 //!
 //! A node's program that gets [`STEP`] as its first argument runs the node's own checks without joining a region, and
-//! prints a list of [`Report`]s as JSON.
+//! prints a list of [`Report`]s as JSON. With [`TRIALS_STEP`] it also starts the servers and sandboxes that it reports.
 //!
-//! This crate must not: check anything itself.
+//! This crate must not: know what any node needs.
+
+pub mod programs;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::process::ExitCode;
 
 pub const STEP: &str = "requirements";
+pub const TRIALS_STEP: &str = "trials";
 
 /// A part of a region that works or fails independently of the others, except that all need [`Feature::Region`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,6 +26,7 @@ pub enum Feature {
     LoadBalancers,
     Mariadb,
     Mysql,
+    Functions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,9 +71,18 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
-/// Whether this process was started for [`STEP`].
+/// Whether this process was started for [`STEP`] or [`TRIALS_STEP`].
 pub fn is_requested() -> bool {
-    std::env::args_os().nth(1).is_some_and(|step| step == STEP)
+    has_trials() || std::env::args_os().nth(1).is_some_and(|step| step == STEP)
+}
+
+pub fn has_trials() -> bool {
+    std::env::args_os().nth(1).is_some_and(|step| step == TRIALS_STEP)
+}
+
+/// Joins problems into one sentence for an error message.
+pub fn join(problems: &[Problem]) -> String {
+    Vec::from_iter(problems.iter().map(Problem::to_string)).join("; ")
 }
 
 pub fn print(reports: &[Report]) -> ExitCode {

@@ -2,8 +2,8 @@
 
 use super::RegionArgs;
 use super::output::{print, say};
-use crate::doctor::{self, Description, FEATURES};
-use crate::programs::is_installed;
+use crate::doctor::remedies::{install_command, missing_packages};
+use crate::doctor::{self, Depth, Description, FEATURES};
 use crate::{PORT_OFFSET_MAX, StartOptions};
 use anyhow::{Result, ensure};
 use breakwater_requirements::{Feature, Report};
@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 const ALL: &str = "all";
-/// Their packages conflict, so no list of packages gives a machine both.
-const EXCLUDED_FROM_ALL: [Feature; 2] = [Feature::Mariadb, Feature::Mysql];
+/// The packages of the first two conflict, and not every system has one of Lambda's runtimes.
+const EXCLUDED_FROM_ALL: [Feature; 3] = [Feature::Mariadb, Feature::Mysql, Feature::Functions];
 
 const EXIT_STATUS: &str = "\
 Exit status:
@@ -23,7 +23,7 @@ Exit status:
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub struct Doctor {
-    /// Fail unless these features work too. `all` includes neither mariadb nor mysql, whose packages conflict.
+    /// Fail unless these features work too. `all` leaves out mariadb, mysql and functions.
     #[arg(long, value_name = "FEATURE,…", value_delimiter = ',', value_parser = feature_names())]
     require: Vec<String>,
     /// Print only the missing packages of Debian and Ubuntu, one in each line, and exit with 0. With --require, print
@@ -45,7 +45,7 @@ impl Doctor {
         let options = StartOptions { port_offset: self.port_offset, ..StartOptions::default() };
         let region = args.open(options.settings(&args.name))?;
         region.must_have(&options)?;
-        let reports = doctor::examine(&region);
+        let reports = doctor::examine(&region, if self.packages { Depth::Programs } else { Depth::Trials });
         let required = self.required_features();
         let is_required = |report: &&Report| required.contains(&report.feature);
         if self.packages {
@@ -71,10 +71,6 @@ impl Doctor {
     }
 }
 
-fn missing_packages<'a>(reports: impl Iterator<Item = &'a Report>) -> BTreeSet<&'a str> {
-    reports.flat_map(|report| &report.problems).filter_map(|problem| problem.package.as_deref()).collect()
-}
-
 fn section(description: &Description, report: &Report) -> String {
     let state = if report.problems.is_empty() { "ok" } else { "missing" };
     let header = format!("{state:<9}{}: {}", description.name, description.purpose);
@@ -91,11 +87,8 @@ fn summary(reports: &[Report]) -> String {
         Some((first, _)) if first.feature == Feature::Region => "A region can't start.".to_owned(),
         Some(_) => format!("A region can start, without: {}.", names.join(", ")),
     };
-    let packages = Vec::from_iter(missing_packages(reports.iter())).join(" ");
-    if packages.is_empty() {
-        return format!("\n{result}");
+    match install_command(reports.iter()) {
+        Some(command) => format!("\n{result}\nTo install the missing packages:\n  {command}"),
+        None => format!("\n{result}"),
     }
-    let system = if is_installed("apt-get") { "To install" } else { "On Debian and Ubuntu, to install" };
-    let sudo = if rustix::process::geteuid().is_root() { "" } else { "sudo " };
-    format!("\n{result}\n{system} the missing packages:\n  {sudo}apt-get install {packages}")
 }

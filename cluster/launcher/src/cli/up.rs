@@ -5,6 +5,7 @@ use super::input::hidden_line;
 use super::output::say;
 use super::restore::{self, SourceOptions};
 use crate::backup::restore::{Restoring, is_unfinished, must_be_finished, release_hosts};
+use crate::doctor::{self, Depth};
 use crate::init_hooks::{self, InitOptions};
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
@@ -168,7 +169,12 @@ impl Start {
         if let Err(error) = faults::controller_process::start(&region) {
             report(&format!("the console's buttons and FIS can't act on hosts: {error:#}"));
         }
-        region.wait_started(READY_TIMEOUT, &before, &mut report)?;
+        let warning = std::thread::scope(|scope| {
+            let examine = || doctor::remedies::one_line(&doctor::examine(&region, Depth::Features));
+            let check = (!self.quiet && !args.docker).then(|| scope.spawn(examine));
+            region.wait_started(READY_TIMEOUT, &before, &mut report)?;
+            anyhow::Ok(check.and_then(|check| check.join().ok()?))
+        })?;
         region.write_profile()?;
         restored.map_or(Ok(()), |items| restore::finish(&region, &items, self))?;
         if !rehearsed.is_empty() {
@@ -181,6 +187,9 @@ impl Start {
         }
         if !self.quiet {
             say(&welcome(&region, began.elapsed()));
+        }
+        if let Some(warning) = warning {
+            say(&format!("\n{warning}"));
         }
         Ok(())
     }

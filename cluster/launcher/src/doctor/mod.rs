@@ -4,10 +4,13 @@
 
 mod machine;
 mod nodes;
+pub mod remedies;
 
 use crate::Region;
 use breakwater_requirements::{Feature, Problem, Report};
 use breakwater_types::NodeKind;
+
+const PREREQUISITE: &str = "it also needs the feature ";
 
 pub struct Description {
     pub feature: Feature,
@@ -25,7 +28,7 @@ const fn optional(feature: Feature, name: &'static str, node: NodeKind, purpose:
     Description { feature, name, purpose, node: Some(node), prerequisite: None, needs_namespaces: false }
 }
 
-pub const FEATURES: [Description; 9] = [
+pub const FEATURES: [Description; 10] = [
     Description {
         feature: Feature::Region,
         name: "region",
@@ -52,15 +55,35 @@ pub const FEATURES: [Description; 9] = [
         prerequisite: Some(Feature::Instances),
         ..optional(Feature::LoadBalancers, "load-balancers", NodeKind::Compute, "Application Load Balancers")
     },
+    Description {
+        prerequisite: Some(Feature::Instances),
+        ..optional(Feature::Functions, "functions", NodeKind::Compute, "Lambda for Python and Node.js")
+    },
 ];
 
+/// How thoroughly the machine is examined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    /// Only the nodes' requirements, by running each program. It suits a region that is starting.
+    Features,
+    /// Also what every region needs.
+    Programs,
+    /// Also starts each engine, mounts a volume and enters a sandbox.
+    Trials,
+}
+
 /// Returns a report for each of [`FEATURES`], in their order.
-pub fn examine(region: &Region) -> Vec<Report> {
-    let results = [NodeKind::Sql, NodeKind::Cache, NodeKind::Compute].map(|kind| (kind, nodes::reports(region, kind)));
+pub fn examine(region: &Region, depth: Depth) -> Vec<Report> {
+    let results = std::thread::scope(|scope| {
+        let kinds = [NodeKind::Sql, NodeKind::Cache, NodeKind::Compute];
+        let threads = kinds.map(|kind| scope.spawn(move || (kind, nodes::reports(region, kind, depth))));
+        threads.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    });
     let mut reports: Vec<Report> = Vec::new();
     for description in &FEATURES {
         let failed = |text: String| Report { problems: vec![Problem::new(text)], ..Report::new(description.feature) };
         let mut report = match results.iter().find(|(kind, _)| Some(*kind) == description.node) {
+            None if depth == Depth::Features => Report::new(Feature::Region),
             None => machine::report(region),
             Some((_, Err(error))) => failed(format!("{error:#}")),
             Some((kind, Ok(reports))) => {
@@ -75,7 +98,7 @@ pub fn examine(region: &Region) -> Vec<Report> {
         let prerequisite =
             FEATURES.iter().zip(&reports).find(|(other, _)| Some(other.feature) == description.prerequisite);
         if let Some((other, _)) = prerequisite.filter(|(_, report)| !report.problems.is_empty()) {
-            report.problems.push(Problem::new(format!("it also needs the feature {}", other.name)));
+            report.problems.push(Problem::new(format!("{PREREQUISITE}{}", other.name)));
         }
         reports.push(report);
     }

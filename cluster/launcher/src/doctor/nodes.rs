@@ -1,10 +1,11 @@
 //! Runs the nodes' programs for their own checks.
 
+use super::Depth;
 use crate::node_settings::NodeSettings;
 use crate::processes::OWN_VARIABLES;
 use crate::{Region, admin_key};
 use anyhow::{Context, Result, bail, ensure};
-use breakwater_requirements::{Report, STEP};
+use breakwater_requirements::{Report, STEP, TRIALS_STEP};
 use breakwater_types::NodeKind;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsStr;
@@ -12,24 +13,34 @@ use std::fs::{self, DirBuilder};
 use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The first trial of MariaDB or MySQL creates its template.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The node sees the settings that are stored with the region, such as the folder of PostgreSQL.
-pub fn reports(region: &Region, kind: NodeKind) -> Result<Vec<Report>> {
+pub fn reports(region: &Region, kind: NodeKind, depth: Depth) -> Result<Vec<Report>> {
     let settings = NodeSettings::load(&region.root)?.merge(kind, "", "");
-    let run_dir = std::env::temp_dir().join(format!("breakwater-doctor-{:016x}", rand::random::<u64>()));
-    let created = DirBuilder::new().mode(0o700).create(&run_dir);
-    created.with_context(|| format!("failed to create {}", run_dir.display()))?;
-    let arguments = [STEP.as_ref(), "--config=/proc/self/fd/0".as_ref(), "--run-dir".as_ref(), run_dir.as_os_str()];
+    let run_dir = create_run_dir(region)?;
+    let step = if depth == Depth::Trials { TRIALS_STEP } else { STEP };
+    let arguments = [step.as_ref(), "--config=/proc/self/fd/0".as_ref(), "--run-dir".as_ref(), run_dir.as_os_str()];
     let output = output(&region.binaries.join(kind.binary()), &arguments, &settings);
     // The result is valid even if the folder stays.
     let _ = fs::remove_dir_all(&run_dir);
     serde_json::from_slice(&output?).with_context(|| format!("{} printed no report", kind.binary()))
+}
+
+/// The region's file system may differ from that of temporary files, for example by forbidding programs.
+fn create_run_dir(region: &Region) -> Result<PathBuf> {
+    let name = format!(".doctor-{:08x}", rand::random::<u32>());
+    // Under root, the servers run as other users.
+    let create = |parent: &Path| DirBuilder::new().mode(0o711).create(parent.join(&name)).map(|()| parent.join(&name));
+    let beside_region = region.root.ancestors().find(|path| path.exists()).and_then(|parent| create(parent).ok());
+    let created = beside_region.map_or_else(|| create(&std::env::temp_dir()), Ok);
+    Ok(std::path::absolute(created.context("failed to create a temporary folder")?)?)
 }
 
 /// Returns the standard output of a program that succeeds.
