@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 fn main() {
-    for version in ["15", "16", "17"] {
+    for version in ["15", "16", "17", "18"] {
         compile("rdsutils", &format!("rdsutils-{version}"), &[&format!("--cfg=postgresql=\"{version}\"")]);
     }
     compile("pgcommit", "pgcommit", &[]);

@@ -6,7 +6,7 @@
 //! - [`functions`] keeps users' code from running with a superuser's rights.
 //! - [`connections`] keeps dblink and postgres_fdw from using the server's files and sockets.
 //! - [`login`] distinguishes the members of `rds_iam` from its administrators.
-//! - [`version`] has the differences between PostgreSQL 15, 16 and 17.
+//! - [`version`] has the differences between PostgreSQL 15 to 18.
 //!
 //! PostgreSQL reports errors with `longjmp`, so no value here may have a destructor. Its abort of the transaction
 //! restores the user and the settings. A backend has one thread, so the statics need no locks.
@@ -15,6 +15,9 @@
 #![allow(unsafe_op_in_unsafe_fn)]
 
 mod connections;
+#[cfg(postgresql = "18")]
+mod control_path;
+#[cfg(not(postgresql = "18"))]
 mod extensions;
 mod functions;
 #[cfg(not(postgresql = "15"))]
@@ -22,12 +25,15 @@ mod login;
 mod postgres;
 mod replication;
 mod roles;
+#[cfg(not(postgresql = "18"))]
 mod share_path;
 mod statements;
 #[cfg(not(postgresql = "15"))]
 mod tokens;
 mod version;
 
+#[cfg(postgresql = "18")]
+use control_path as extensions;
 use core::ffi::c_int;
 use postgres::Opaque;
 
@@ -41,6 +47,8 @@ pub struct Magic {
     name_bytes: c_int,
     is_float8_by_value: c_int,
     abi: [u8; 32],
+    #[cfg(postgresql = "18")]
+    name_and_version: [usize; 2],
 }
 
 static MAGIC: Magic = Magic {
@@ -51,6 +59,8 @@ static MAGIC: Magic = Magic {
     name_bytes: 64,
     is_float8_by_value: 1,
     abi: *b"PostgreSQL\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0",
+    #[cfg(postgresql = "18")]
+    name_and_version: [0; 2],
 };
 
 unsafe extern "C" {
@@ -64,6 +74,7 @@ pub extern "C" fn Pg_magic_func() -> &'static Magic {
 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn _PG_init() {
+    #[cfg(not(postgresql = "18"))]
     extensions::install();
     functions::install();
     statements::install();

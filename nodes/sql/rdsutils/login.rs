@@ -12,7 +12,7 @@ use core::ffi::c_int;
 use core::ptr::null;
 
 /// The position of `user_name` in a `Port`.
-const USER_OFFSET: usize = select([336, 336, 328]) as usize;
+const USER_OFFSET: usize = select([336, 336, 328, 392]) as usize;
 const STATUS_OK: c_int = 0;
 const STATUS_ERROR: c_int = -1;
 const STATUS_EOF: c_int = -2;

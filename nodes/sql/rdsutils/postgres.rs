@@ -1,6 +1,7 @@
 //! The parts of PostgreSQL's binary interface that the module uses, on 64-bit machines. They are the same in all supported
-//! versions, except for those in [`crate::version`]. A structure is declared only up to the last field that is used.
+//! versions, except for those that use [`select`]. A structure is declared only up to the last field that is used.
 
+use crate::version::select;
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::ptr::null;
 
@@ -29,8 +30,8 @@ pub struct Catalog {
 
 pub const DATABASES: Catalog = Catalog { relation: 1_262, cache: 21, owner_offset: 68 };
 pub const EVENT_TRIGGERS: Catalog = Catalog { relation: 3_466, cache: 26, owner_offset: 132 };
-pub const FUNCTIONS: Catalog = Catalog { relation: 1_255, cache: 45, owner_offset: 72 };
-pub const PUBLICATIONS: Catalog = Catalog { relation: 6_104, cache: 49, owner_offset: 68 };
+pub const FUNCTIONS: Catalog = Catalog { relation: 1_255, cache: select([45, 45, 45, 47]), owner_offset: 72 };
+pub const PUBLICATIONS: Catalog = Catalog { relation: 6_104, cache: select([49, 49, 49, 51]), owner_offset: 68 };
 
 #[repr(C)]
 pub struct HeapTuple {

@@ -12,6 +12,8 @@ use core::ptr::null_mut;
 
 const ROLE: &CStr = c"rds_replication";
 const PLUGINS: [&[u8]; 4] = [b"pgoutput", b"test_decoding", b"wal2json", b"decoderbufs"];
+/// Recent minor versions load only the plugins in this setting.
+const PLUGINS_SETTING: [&CStr; 2] = [c"output_plugin_libraries", c"pgoutput,test_decoding,wal2json,decoderbufs"];
 /// The sql-node's other slots are temporary, so PostgreSQL keeps other sessions from using them.
 const ARCHIVE_SLOT: &[u8] = b"archive";
 /// The sql-node needs these for its archive and for copies.
@@ -71,12 +73,12 @@ unsafe extern "C" {
     static mut am_walsender: bool;
     static am_db_walsender: bool;
     static mut application_name: Text;
-    static replication_parse_result: *const c_int;
     static max_replication_slots: c_int;
     static mut fmgr_builtins: [Builtin; 0];
     static fmgr_nbuiltins: c_int;
 
     fn RegisterXactCallback(callback: unsafe extern "C" fn(c_int, Opaque), argument: Opaque);
+    fn GetConfigOption(name: Text, is_optional: bool, is_restricted: bool) -> Text;
     fn SetConfigOption(name: Text, value: Text, context: c_int, source: c_int);
     fn opendir(path: Text) -> Opaque;
     fn readdir(folder: Opaque) -> Opaque;
@@ -87,6 +89,10 @@ unsafe extern "C" {
 static mut ORIGINALS: [Option<Function>; SLOT_FUNCTIONS.len()] = [None; SLOT_FUNCTIONS.len()];
 
 pub unsafe fn install() {
+    let [setting, plugins] = PLUGINS_SETTING.map(CStr::as_ptr);
+    if !GetConfigOption(setting, true, false).is_null() {
+        SetConfigOption(setting, plugins, PGC_SUSET, PGC_S_OVERRIDE);
+    }
     // Built-in functions bypass every hook, so their entries in PostgreSQL's table are replaced. The page stays
     // writable, because other data on it may have been.
     let (table, page_bytes) = ((&raw mut fmgr_builtins).cast::<Builtin>(), getpagesize() as usize);
@@ -150,11 +156,39 @@ unsafe extern "C" fn on_transaction(event: c_int, _: Opaque) {
     am_walsender = true;
 }
 
+/// The parsed replication command that is about to run.
+#[cfg(not(postgresql = "18"))]
+unsafe fn current_command() -> *const c_int {
+    unsafe extern "C" {
+        static replication_parse_result: *const c_int;
+    }
+    replication_parse_result
+}
+
+/// Version 18 stores the parsed command in a local variable, so its text is parsed again.
+#[cfg(postgresql = "18")]
+unsafe fn current_command() -> *const c_int {
+    unsafe extern "C" {
+        static debug_query_string: Text;
+
+        fn replication_scanner_init(text: Text, scanner: *mut Opaque);
+        fn replication_yyparse(command: *mut *const c_int, scanner: Opaque) -> c_int;
+        fn replication_scanner_finish(scanner: Opaque);
+    }
+    let (mut scanner, mut command) = (null_mut(), core::ptr::null());
+    replication_scanner_init(debug_query_string, &raw mut scanner);
+    if replication_yyparse(&raw mut command, scanner) != 0 {
+        refuse(ERROR, c"could not parse the replication command");
+    }
+    replication_scanner_finish(scanner);
+    command
+}
+
 unsafe extern "C" fn on_log_message(message: *const LogMessage) {
     if (*message).level != LOG || bytes((*message).function) != b"exec_replication_command" {
         return;
     }
-    let command = replication_parse_result;
+    let command = current_command();
     let (slot, start) = (command.cast::<SlotCommand>(), command.cast::<StartCommand>());
     match *command {
         IDENTIFY_SYSTEM | SHOW => {}

@@ -16,11 +16,12 @@ pub struct Release {
     pub version: &'static str,
 }
 
-pub const RELEASES: [Release; 6] = [
+pub const RELEASES: [Release; 7] = [
     Release { engine: Engine::Postgres, version: "13.23" },
     Release { engine: Engine::Postgres, version: "14.23" },
     Release { engine: Engine::Postgres, version: "16.14" },
     Release { engine: Engine::Postgres, version: "17.10" },
+    Release { engine: Engine::Postgres, version: "18.6" },
     Release { engine: Engine::Mysql, version: "8.0.33" },
     Release { engine: Engine::Mysql, version: "8.4.2" },
 ];

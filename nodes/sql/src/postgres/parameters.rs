@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// The groups in which no parameter gives access to the server's files, programs or network.
-const MODIFIABLE_GROUPS: [&str; 12] = [
+const MODIFIABLE_GROUPS: [&str; 13] = [
     "Autovacuum",
     "Client Connection Defaults / Locale and Formatting",
     "Client Connection Defaults / Statement Behavior",
@@ -21,6 +21,7 @@ const MODIFIABLE_GROUPS: [&str; 12] = [
     "Reporting and Logging / When to Log",
     "Resource Usage",
     "Statistics",
+    "Vacuuming",
     "Version and Platform Compatibility",
     "Write-Ahead Log / Checkpoints",
     "Error Handling",
@@ -32,6 +33,7 @@ const MODIFIABLE_NAMES: &[&str] = &[
     "commit_siblings",
     "gin_fuzzy_search_limit",
     "hot_standby_feedback",
+    "max_active_replication_origins",
     "max_connections",
     "max_logical_replication_workers",
     "max_parallel_apply_workers_per_subscription",
@@ -41,6 +43,7 @@ const MODIFIABLE_NAMES: &[&str] = &[
     "max_standby_streaming_delay",
     "max_sync_workers_per_subscription",
     "max_wal_senders",
+    "md5_password_warnings",
     "password_encryption",
     "recovery_prefetch",
     "reserved_connections",

@@ -47,7 +47,8 @@ const ADDED: [(&str, Values, &str); 21] = [
     ("rds.logical_replication", Values::Switch, "Writes what logical replication needs to the log."),
 ];
 /// PostgreSQL's own parameters. Replicas and the archive need the WAL, in megabytes, that the minimums retain.
-const RESTRICTED: [(&str, Values); 4] = [
+const RESTRICTED: [(&str, Values); 5] = [
+    ("io_method", Values::OneOf(&["sync", "worker"])),
     ("max_slot_wal_keep_size", Values::Integer(1_024, INTEGER_MAX)),
     ("session_preload_libraries", Values::Libraries(&["auto_explain"])),
     ("shared_preload_libraries", Values::Libraries(LIBRARIES)),
