@@ -41,6 +41,13 @@ impl EnginesHandler {
         }
         Ok(match request {
             NodeRequest::Versions => NodeResponse::Versions(host.engine_versions()),
+            NodeRequest::CheckPrograms { engine, version } => {
+                let installed = host.installed.clone();
+                match &tokio::task::spawn_blocking(move || installed.problems(engine, version.as_deref())).await?[..] {
+                    [] => NodeResponse::Done,
+                    problems => NodeResponse::Failed(breakwater_requirements::join(problems)),
+                }
+            }
             NodeRequest::Parameters { version }
             | NodeRequest::EngineParameters { engine: Engine::Postgres, version } => {
                 NodeResponse::Parameters(host.parameters(&version).await?)

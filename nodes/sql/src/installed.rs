@@ -3,6 +3,7 @@
 //! PostgreSQL refuses to run as root, so a node that is root runs it as the user `postgres`.
 
 pub mod download;
+pub mod problems;
 pub mod step;
 pub mod system;
 
@@ -10,10 +11,12 @@ use crate::backoff::Backoff;
 use crate::error::SqlError;
 use crate::settings::EngineSettings;
 use breakwater_net::idle;
+use breakwater_requirements::Problem;
 use breakwater_sql_contract::{DOWNLOADING, Engine, EngineVersion, Origin};
 use breakwater_supervisor::{Programs, User};
 use download::{RELEASES, Release};
 use parking_lot::Mutex;
+use problems::Survey;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -135,22 +138,42 @@ impl Installed {
     }
 
     /// Returns the package of the same major version, because the system's may have been upgraded to a newer minor one.
-    /// If it has to be downloaded first, this starts the download and fails with [`DOWNLOADING`].
-    pub fn find(self: &Arc<Self>, engine: Engine, version: &str) -> Result<Package, SqlError> {
-        let release = Release::find(engine, version);
+    fn package(&self, engine: Engine, version: &str) -> Option<Package> {
         let system = self.system.lock().iter().find(|package| package.has_major_version_of(engine, version)).cloned();
-        let downloaded = release.and_then(|release| release.package(&self.settings.folder));
+        let downloaded = Release::find(engine, version).and_then(|release| release.package(&self.settings.folder));
         // A database stays with its download when the system gets that major version, which may be an older minor one.
-        let candidates = [system, downloaded].into_iter().flatten();
-        if let Some(package) = candidates.min_by_key(|package| (package.version != version, package.origin)) {
+        [system, downloaded].into_iter().flatten().min_by_key(|package| (package.version != version, package.origin))
+    }
+
+    /// If the package has to be downloaded first, this starts the download and fails with [`DOWNLOADING`].
+    pub fn find(self: &Arc<Self>, engine: Engine, version: &str) -> Result<Package, SqlError> {
+        if let Some(package) = self.package(engine, version) {
             return Ok(package);
         }
+        let release = Release::find(engine, version);
         let remedy = match (release, download::downloader(&self.settings)) {
             (Some(release), Ok(micromamba)) => return Err(self.start_download(micromamba, release)),
             (Some(_), Err(reason)) => format!("install {}. It isn't downloaded, because {reason}", packages_of(engine)),
             (None, _) => format!("install {}", packages_of(engine)),
         };
         Err(SqlError::NotInstalled { engine, version: version.to_owned(), remedy })
+    }
+
+    /// Names what keeps a version from running, or without one, what keeps the system's from it. It blocks.
+    pub fn problems(&self, engine: Engine, version: Option<&str>) -> Vec<Problem> {
+        match version {
+            // A version that has yet to be downloaded is checked afterwards.
+            Some(version) => {
+                self.package(engine, version).map(|package| problems::of_package(&package)).unwrap_or_default()
+            }
+            // A download may replace a missing engine, but the user expects an installed one to be used.
+            None => match Survey::take(&self.settings, engine) {
+                survey if survey.problems.is_empty() && self.versions().iter().any(|own| own.engine == engine) => {
+                    Vec::new()
+                }
+                survey => survey.reasons(&self.settings, engine),
+            },
+        }
     }
 
     pub fn postgres(self: &Arc<Self>, version: &str) -> Result<Programs, SqlError> {

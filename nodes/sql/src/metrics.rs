@@ -134,18 +134,25 @@ fn report(minute: &Minute, record: &DatabaseRecord, values: &[(&str, f64)], host
 pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     let mut lags = ExternalLags::default();
     let mut usages = BTreeMap::<String, Usage>::new();
+    let mut logged_errors = BTreeMap::<String, String>::new();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let running: Vec<String> =
             host.reports.lock().values().filter(|report| report.is_running).map(|report| report.id.clone()).collect();
         let mut all = MetricValues::new();
         usages.retain(|id, _| running.contains(id));
+        logged_errors.retain(|id, _| running.contains(id));
         for record in host.region.databases.all() {
             if !running.contains(&record.id) {
                 continue;
             }
-            // A server that doesn't respond has no values.
-            if let Ok(sample) = Sample::take(&host, &record, &mut lags).await {
+            let sample = Sample::take(&host, &record, &mut lags).await;
+            if let Some(error) = sample.as_ref().err().map(SqlError::to_string)
+                && logged_errors.insert(record.id.clone(), error.clone()).as_ref() != Some(&error)
+            {
+                tracing::warn!(database = record.id, error, "failed to sample a server's metrics, will retry");
+            }
+            if let Ok(sample) = sample {
                 let usage = sample.usage();
                 let host_values = host_values(&host, &record, usages.get(&record.id).zip(usage.as_ref()));
                 let is_primary = record.group.primary == host.region.me;

@@ -10,6 +10,7 @@ use crate::error::SqlError;
 use crate::processes::send;
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_encrypted_fs::READY_MESSAGE;
+use breakwater_requirements::programs;
 use breakwater_sql_contract::StorageKey;
 use breakwater_supervisor::Timeout;
 use breakwater_types::formats::INTEGRITY;
@@ -58,11 +59,9 @@ fn command() -> Command {
 
 /// Fails with the cause if this host can't mount encrypted storage.
 pub async fn check_support() -> Result<(), SqlError> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
     for (program, package) in REQUIRED {
-        if !std::env::split_paths(&path).any(|bin| bin.join(program).exists()) {
-            return Err(unavailable(format!("{program} isn't installed (Debian package {package})")));
-        }
+        let check = move || programs::check_in_path(program, package);
+        tokio::task::spawn_blocking(check).await?.map_err(|problem| unavailable(problem.to_string()))?;
     }
     let device = File::options().read(true).write(true).open("/dev/fuse");
     device.map_err(|error| unavailable(format!("failed to open /dev/fuse: {error}")))?;

@@ -82,6 +82,11 @@ impl Host {
         }
     }
 
+    /// The folders for templates: the one that the machine's hosts share, and this host's own.
+    pub fn caches(&self) -> [&std::path::Path; 2] {
+        [self.installed.folder(), &self.data]
+    }
+
     pub fn engine_versions(&self) -> Vec<EngineVersion> {
         self.installed.versions()
     }

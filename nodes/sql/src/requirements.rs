@@ -1,128 +1,106 @@
 //! Reports to `breakwater doctor` whether this machine can run databases.
 
+use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::installed::download::{self, RELEASES};
-use crate::installed::system::{Defect, Scanner};
+use crate::installed::problems::Survey;
 use crate::installed::{Package, USER};
-use crate::mount;
 use crate::mysql::sandbox;
-use crate::postgres::rdsutils;
 use crate::postgres::version::lacks_icu;
 use crate::settings::EngineSettings;
-use breakwater_node::Source;
-use breakwater_requirements::{Feature, Problem, Report, is_older};
+use crate::{mount, mysql, postgres};
+use breakwater_node::{Common, Source};
+use breakwater_requirements::{Feature, Problem, Report, has_trials, is_older};
 use breakwater_sql_contract::Engine;
-use breakwater_supervisor::User;
-use std::ffi::OsStr;
+use breakwater_supervisor::{Programs, User};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// The servers' configuration has `wal_keep_size` and `max_slot_wal_keep_size`.
-const VERSION_MIN: &str = "13";
-/// A program of each package that MariaDB needs.
-const MARIADB_PACKAGES: [(&str, &str); 3] =
-    [("mariadbd", "mariadb-server-core"), ("mariadb-backup", "mariadb-backup"), ("mariadb-binlog", "mariadb-client")];
+/// The first version for which there is a module with the master user's rights.
+const FULL_RIGHTS_FROM: &str = "15";
 
+/// The trials run in `run_dir`.
 pub fn run_step() -> ExitCode {
-    let settings = EngineSettings::read(&mut Source::from_process());
-    breakwater_requirements::print(&[
-        postgresql(&settings),
-        mariadb(&settings),
-        mysql(&settings),
-        encrypted_databases(),
-    ])
+    let mut source = Source::from_process();
+    let (run_dir, settings) = (Common::read(&mut source).run_dir, EngineSettings::read(&mut source));
+    let Ok(runtime) = tokio::runtime::Builder::new_multi_thread().enable_all().build() else {
+        return ExitCode::FAILURE;
+    };
+    runtime.block_on(async {
+        let mut reports =
+            futures::future::join_all(Engine::ALL.map(|engine| report(&settings, engine, &run_dir))).await;
+        let mut encrypted = Report::new(Feature::EncryptedDatabases);
+        encrypted.problems.extend(mount::check_support().await.err().map(|error| Problem::new(error.to_string())));
+        reports.push(encrypted);
+        breakwater_requirements::print(&reports)
+    })
 }
 
-fn postgresql(settings: &EngineSettings) -> Report {
-    let mut report = Report::new(Feature::Postgresql);
-    let root = &settings.postgresql;
-    let user = User::to_run_as(USER);
-    let installed = if user.is_ok() { Scanner::default().postgresql(root) } else { Vec::new() };
-    for package in &installed {
-        let version = &package.version;
-        let major = version.split('.').next().and_then(|major| major.parse().ok());
-        let rights = match major {
-            _ if is_older(version, VERSION_MIN) => ", which is too old",
-            Some(major) if rdsutils::supports(major) => "",
-            _ => ", whose master user has fewer rights than with versions 15 to 17",
-        };
-        let order = if lacks_icu(&package.bin()) { ", without ICU: text is sorted by code point" } else { "" };
-        report.notes.push(format!("PostgreSQL {version} in {}{rights}{order}", package.bin().display()));
+async fn report(settings: &EngineSettings, engine: Engine, run_dir: &Path) -> Report {
+    let mut report = Report::new(match engine {
+        Engine::Postgres => Feature::Postgresql,
+        Engine::Mariadb => Feature::Mariadb,
+        Engine::Mysql => Feature::Mysql,
+    });
+    let survey = Survey::take(settings, engine);
+    for package in &survey.packages {
+        report.notes.push(describe(package));
+        report.notes.extend(engine.untested_note(&package.version));
     }
-    if user.is_ok() {
-        report.notes.extend(releases(settings, Engine::Postgres, &installed));
-    }
-    if installed.is_empty() {
-        let text = match user {
-            Err(error) if root.exists() => error.to_string(),
-            _ => format!("PostgreSQL is missing in {}", root.display()),
-        };
-        report.problems.push(Problem::missing(text, "postgresql"));
-    } else if installed.iter().all(|package| is_older(&package.version, VERSION_MIN)) {
-        report.problems.push(Problem::new(format!(
-            "PostgreSQL {VERSION_MIN} or later is needed: `up --set postgresql=FOLDER` selects a folder with VERSION/bin"
-        )));
-    }
-    report
-}
-
-fn mariadb(settings: &EngineSettings) -> Report {
-    let mut report = Report::new(Feature::Mariadb);
-    let prefix = &settings.mariadb;
-    report.notes.extend(sandbox::limitation().map(str::to_owned));
-    match Scanner::default().examine(Engine::Mariadb, prefix) {
-        Ok(package) => report.notes.push(format!("MariaDB {} in {}", package.version, prefix.display())),
-        Err(Defect::NoServer) if has_mysql_packages() => report.problems.push(Problem::new(format!(
-            "MariaDB is missing in {}, and its packages would remove MySQL's: `up --set mariadb=FOLDER` selects another prefix",
-            prefix.display()
-        ))),
-        Err(Defect::NoServer) => report.problems.extend(
-            MARIADB_PACKAGES.map(|(program, package)| Problem::missing(format!("{program} is missing"), package)),
-        ),
-        Err(Defect::MissingFiles(paths)) => report.problems.extend(paths.iter().map(|path| {
-            let package = match path.file_name().and_then(OsStr::to_str) {
-                Some("mariadb-install-db") => "mariadb-server-core",
-                Some("mariadb-backup" | "mbstream") => "mariadb-backup",
-                _ => "mariadb-client",
-            };
-            Problem::missing(format!("{} is missing", path.display()), package)
-        })),
-        Err(defect) => report.problems.push(Problem::new(describe(Engine::Mariadb, prefix, &defect))),
-    }
-    report
-}
-
-/// Debian's packages of MariaDB's clients and servers conflict with MySQL's, which own the same file names.
-fn has_mysql_packages() -> bool {
-    let has_client = Path::new("/usr/bin/mysql").exists() && !Path::new("/usr/bin/mariadb").exists();
-    has_client || Scanner::default().examine(Engine::Mysql, Path::new("/usr")).err() != Some(Defect::NoServer)
-}
-
-fn mysql(settings: &EngineSettings) -> Report {
-    let mut report = Report::new(Feature::Mysql);
-    let prefix = &settings.mysql;
-    let system = Scanner::default().examine(Engine::Mysql, prefix);
-    let releases = releases(settings, Engine::Mysql, system.as_ref().map_or(&[], std::slice::from_ref));
-    match (&system, download::downloader(settings)) {
-        (Ok(package), _) => report.notes.push(format!("MySQL {} in {}", package.version, prefix.display())),
-        (Err(defect), Err(reason)) if releases.is_empty() => {
-            let defect = describe(Engine::Mysql, prefix, defect);
-            report.problems.push(Problem::new(format!("{defect}. It isn't downloaded, because {reason}")));
+    let mut downloaded =
+        RELEASES.into_iter().rev().filter(|release| release.engine == engine && survey.packages.is_empty());
+    let downloaded = downloaded.find_map(|release| release.package(&settings.folder));
+    for package in survey.packages.iter().chain(&downloaded).filter(|_| has_trials()) {
+        if let Err(error) = try_server(settings, package, run_dir).await {
+            report.problems.push(Problem::new(format!("{engine} {} fails: {error}", package.version)));
+            report.problems.extend(apparmor_remedy(&package.server));
         }
-        (Err(Defect::NoServer), _) => {}
-        (Err(defect), _) => report.notes.push(describe(Engine::Mysql, prefix, defect)),
+    }
+    report.notes.extend(sandbox::limitation().filter(|_| engine == Engine::Mariadb).map(str::to_owned));
+    let can_run = engine != Engine::Postgres || User::to_run_as(USER).is_ok();
+    let releases = if can_run { releases(settings, engine, &survey.packages) } else { Vec::new() };
+    // Debian has no MySQL, so a download is its usual source.
+    if !survey.packages.is_empty() || (engine == Engine::Mysql && !releases.is_empty()) {
+        report.notes.extend(survey.problems.iter().map(Problem::to_string));
+    } else {
+        report.problems.extend(survey.reasons(settings, engine));
     }
     report.notes.extend(releases);
     report
 }
 
-fn describe(engine: Engine, prefix: &Path, defect: &Defect) -> String {
-    match defect {
-        Defect::NoServer => format!("{engine} is missing in {}", prefix.display()),
-        Defect::TooOld { version, minimum } => format!("{engine} {version} is too old: {minimum} or later is needed"),
-        Defect::MissingFiles(paths) => {
-            format!("{engine} lacks {}", Vec::from_iter(paths.iter().map(|path| path.to_string_lossy())).join(", "))
-        }
+/// The profile of a server's package allows only the folders of its system service.
+fn apparmor_remedy(server: &Path) -> Option<Problem> {
+    let names = [server.to_str()?.trim_start_matches('/').replace('/', "."), server.file_name()?.to_str()?.to_owned()];
+    let mut profiles = names.into_iter().map(|name| Path::new("/etc/apparmor.d").join(name));
+    let profile = profiles.find(|path| server.starts_with("/usr") && path.exists())?;
+    let text = format!(
+        "AppArmor may deny it the region's folder: `sudo apparmor_parser -R {}` unloads the profile",
+        profile.display()
+    );
+    Some(Problem::new(text))
+}
+
+fn describe(package: &Package) -> String {
+    let Package { engine, version, prefix, .. } = package;
+    if *engine != Engine::Postgres {
+        return format!("{engine} {version} in {}", prefix.display());
     }
+    let has_fewer_rights = is_older(version, FULL_RIGHTS_FROM);
+    let rights = if has_fewer_rights { ", whose master user has fewer rights than from version 15 on" } else { "" };
+    let order = if lacks_icu(&package.bin()) { ", without ICU: text is sorted by code point" } else { "" };
+    format!("{engine} {version} in {}{rights}{order}", package.bin().display())
+}
+
+async fn try_server(settings: &EngineSettings, package: &Package, run_dir: &Path) -> Result<(), SqlError> {
+    let folder = run_dir.join(format!("{}-{:08x}", package.engine.name(), rand::random::<u32>()));
+    let result = match package.engine {
+        Engine::Postgres => {
+            postgres::trial::run(&Programs::new(package.bin(), User::to_run_as(USER)?), &package.version, &folder).await
+        }
+        Engine::Mariadb | Engine::Mysql => mysql::trial::run(package, &settings.folder, &folder).await,
+    };
+    result.and(remove_tree(&folder).map_err(SqlError::from))
 }
 
 /// Describes the major versions that the system lacks, and that a host has downloaded or would download.
@@ -136,14 +114,4 @@ fn releases(settings: &EngineSettings, engine: Engine, system: &[Package]) -> Ve
             None => can_download.then(|| format!("{release} is downloaded from conda-forge at its first use")),
         })
         .collect()
-}
-
-fn encrypted_databases() -> Report {
-    let mut report = Report::new(Feature::EncryptedDatabases);
-    let result = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(mount::check_support()),
-        Err(error) => Err(error.into()),
-    };
-    report.problems.extend(result.err().map(|error| Problem::new(error.to_string())));
-    report
 }

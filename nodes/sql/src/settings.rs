@@ -1,7 +1,8 @@
 //! A sql-node's settings.
 
 use breakwater_node::{Common, Source};
-use std::path::PathBuf;
+use breakwater_sql_contract::Engine;
+use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -24,6 +25,8 @@ pub struct EngineSettings {
     pub postgresql: PathBuf,
     pub mariadb: PathBuf,
     pub mysql: PathBuf,
+    /// The engines that have their default folder. They are also searched on the `PATH`.
+    pub on_path: Vec<Engine>,
     pub downloads: bool,
     /// The folder of the downloaded versions.
     pub folder: PathBuf,
@@ -32,10 +35,22 @@ pub struct EngineSettings {
 impl EngineSettings {
     pub fn read(source: &mut Source) -> Self {
         let is_forbidden = std::env::var_os("BREAKWATER_NO_ENGINES").is_some_and(|value| !value.is_empty());
+        let mut on_path = Vec::new();
+        let mut folder = |engine, key, default: &str, help| {
+            let folder: PathBuf = source.or(key, default.into(), help);
+            on_path.extend((folder == Path::new(default)).then_some(engine));
+            folder
+        };
         let settings = EngineSettings {
-            postgresql: source.or("postgresql", "/usr/lib/postgresql".into(), "folder of PostgreSQL's versions"),
-            mariadb: source.or("mariadb", "/usr".into(), "prefix under which MariaDB is installed"),
-            mysql: source.or("mysql", "/usr".into(), "prefix under which MySQL is installed"),
+            postgresql: folder(
+                Engine::Postgres,
+                "postgresql",
+                "/usr/lib/postgresql",
+                "folder of PostgreSQL's versions",
+            ),
+            mariadb: folder(Engine::Mariadb, "mariadb", "/usr", "prefix under which MariaDB is installed"),
+            mysql: folder(Engine::Mysql, "mysql", "/usr", "prefix under which MySQL is installed"),
+            on_path,
             downloads: source.or("engine_downloads", true, "whether missing versions are downloaded with micromamba")
                 && !is_forbidden,
             folder: source.or("engines_dir", caches().join("breakwater/engines"), "folder of the downloaded versions"),

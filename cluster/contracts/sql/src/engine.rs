@@ -33,6 +33,24 @@ impl Engine {
         let parts = if self == Engine::Postgres { 1 } else { 2 };
         version.match_indices('.').nth(parts - 1).map_or(version, |(end, _)| &version[..end])
     }
+
+    /// Returns a warning if the version is newer than all that this release was tested with.
+    pub fn untested_note(self, version: &str) -> Option<String> {
+        let (newest, effect) = match self {
+            Engine::Postgres => (
+                "18",
+                ": the master user has fewer rights, and a commit that is cancelled while it waits for the standby can \
+                 be lost in a failover",
+            ),
+            Engine::Mariadb => ("11.8", ""),
+            Engine::Mysql => ("8.4", ""),
+        };
+        let numbers = |text: &str| -> Vec<u32> {
+            text.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse().ok()).collect()
+        };
+        (numbers(self.major_version(version)) > numbers(newest))
+            .then(|| format!("{self} {version} is newer than {newest}, the last version that was tested{effect}"))
+    }
 }
 
 /// The product's name.

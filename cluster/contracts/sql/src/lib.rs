@@ -135,6 +135,45 @@ pub struct Master {
 }
 
 impl DatabaseRecord {
+    /// MariaDB and MySQL also need an internal secret.
+    pub fn new(id: &str, primary: NodeName, engine: Engine, version: String, master: Master) -> DatabaseRecord {
+        DatabaseRecord {
+            id: id.to_owned(),
+            number: 0,
+            version,
+            group: Group::new(primary.clone()),
+            nodes: vec![primary],
+            source: None,
+            master,
+            database: None,
+            settings: vec![],
+            is_stopped: false,
+            is_deleted: false,
+            restarts: 0,
+            restarted: 0,
+            failover_requested: false,
+            owner: vec![],
+            is_archived: false,
+            restore: None,
+            restore_failed: false,
+            final_backup: None,
+            iam_auth_enabled: false,
+            secret: None,
+            is_full: false,
+            fault: None,
+            encryption: None,
+            key_state: KeyState::Accessible,
+            restore_key: None,
+            size: None,
+            resize: None,
+            endpoint_port: None,
+            engine,
+            internal_secret: None,
+            external_source: None,
+            external_replicas: vec![],
+        }
+    }
+
     pub fn port(&self) -> u16 {
         PORT + self.number
     }
@@ -235,6 +274,12 @@ pub enum NodeRequest {
         id: String,
         path: String,
         offset: u64,
+    },
+    /// Runs the programs of a version, or of the system's versions. The response is [`NodeResponse::Failed`] with the
+    /// remedy if one is missing or broken. Earlier builds refuse the request.
+    CheckPrograms {
+        engine: Engine,
+        version: Option<String>,
     },
 }
 

@@ -6,7 +6,12 @@ use crate::prelude::*;
 use breakwater_sql_contract::{EngineVersion, NodeRequest, NodeResponse, Origin};
 use breakwater_types::formats::INTEGRITY;
 use breakwater_types::{NodeName, Zone};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const NO_CAPACITY: &str = "InsufficientDBInstanceCapacity";
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A reachable host, with the versions that it has or can download.
 struct Candidate {
@@ -40,10 +45,32 @@ fn no_capacity(hosts: &[Candidate], engine: Engine, version: Option<&str>, count
         zones.len(),
         rules(engine).installation
     );
-    AwsError::client("InsufficientDBInstanceCapacity", message)
+    AwsError::client(NO_CAPACITY, message)
 }
 
 impl Hosts {
+    /// Fails if the host finds one of the engine's programs missing or broken. Without a response, the database's events
+    /// report any such failure.
+    async fn check_programs(&self, node: &NodeName, engine: Engine, version: Option<&str>) -> Result<(), AwsError> {
+        let request = NodeRequest::CheckPrograms { engine, version: version.map(str::to_owned) };
+        match self.send(node, &request, Instant::now() + CHECK_TIMEOUT).await {
+            Ok(NodeResponse::Failed(problem)) => {
+                Err(AwsError::client(NO_CAPACITY, format!("The host {node} can't run {engine}: {problem}.")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`no_capacity`], but names the program if a host lacks the engine because of one.
+    async fn unavailable(&self, hosts: &[Candidate], engine: Engine, version: Option<&str>, count: usize) -> AwsError {
+        let has_own = |own: &EngineVersion| own.engine == engine && own.origin == Origin::System;
+        let check = match hosts.iter().find(|host| !host.versions.iter().any(has_own)) {
+            Some(host) => self.check_programs(&host.node, engine, None).await,
+            None => Ok(()),
+        };
+        check.err().unwrap_or_else(|| no_capacity(hosts, engine, version, count))
+    }
+
     /// Before format 9, hosts report only their versions of PostgreSQL.
     async fn candidate(&self, host: Host) -> Option<Candidate> {
         let versions = if self.formats.active() >= INTEGRITY {
@@ -75,7 +102,10 @@ impl Hosts {
             origins.min().map(|(_, node)| (node.clone(), best.version.clone()))
         };
         let requested = Some(requested);
-        best(&hosts, engine, requested).and_then(with_host).ok_or_else(|| no_capacity(&hosts, engine, requested, 1))
+        match best(&hosts, engine, requested).and_then(with_host) {
+            Some(found) => Ok(found),
+            None => Err(self.unavailable(&hosts, engine, requested, 1).await),
+        }
     }
 
     /// Chooses hosts in different zones for the copies of a database, and the version that they all have. The first
@@ -89,8 +119,9 @@ impl Hosts {
         existing: &[NodeName],
     ) -> Result<(Vec<NodeName>, EngineVersion), AwsError> {
         let mut hosts = self.candidates().await;
-        let best = best(&hosts, engine, requested).cloned();
-        let best = best.ok_or_else(|| no_capacity(&hosts, engine, requested, count))?;
+        let Some(best) = best(&hosts, engine, requested).cloned() else {
+            return Err(self.unavailable(&hosts, engine, requested, count).await);
+        };
         let taken: Vec<Option<Zone>> = existing.iter().map(|node| self.zone_of(node)).collect();
         hosts.retain(|host| host.origin_of(engine, &best.version).is_some() && !taken.contains(&host.zone));
         let is_first = |host: &Candidate| host.zone.as_ref().is_some_and(|zone| Some(zone.as_str()) == first_zone);
@@ -106,10 +137,11 @@ impl Hosts {
                 chosen.push(host);
             }
         }
-        match chosen.len() == count {
-            true => Ok((chosen.into_iter().map(|host| host.node.clone()).collect(), best)),
-            false => Err(no_capacity(&hosts, engine, Some(&best.version), count)),
+        if chosen.len() < count {
+            return Err(no_capacity(&hosts, engine, Some(&best.version), count));
         }
+        try_join_all(chosen.iter().map(|host| self.check_programs(&host.node, engine, Some(&best.version)))).await?;
+        Ok((chosen.into_iter().map(|host| host.node.clone()).collect(), best))
     }
 }
 

@@ -2,19 +2,33 @@
 
 use super::Package;
 use crate::settings::EngineSettings;
-use breakwater_requirements::is_older;
+use breakwater_requirements::{is_older, programs};
 use breakwater_sql_contract::{Engine, Origin};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
-/// These programs come in two packages, and a version counts only when both are installed.
-const POSTGRESQL_PROGRAMS: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
-const MARIADB_PROGRAMS: [&str; 5] = ["mariadb-install-db", "mariadb-backup", "mbstream", "mariadb-binlog", "mariadb"];
-const MYSQL_PROGRAMS: [&str; 2] = ["mysqlbinlog", "mysql"];
+/// A version counts only when all of its programs are installed. Each has the package of Debian and Ubuntu that provides it.
+const POSTGRESQL_PROGRAMS: [(&str, &str); 4] = [
+    ("postgres", "postgresql"),
+    ("initdb", "postgresql"),
+    ("pg_basebackup", "postgresql-client"),
+    ("pg_rewind", "postgresql"),
+];
+const MARIADB_PROGRAMS: [(&str, &str); 6] = [
+    ("mariadbd", "mariadb-server-core"),
+    ("mariadb-install-db", "mariadb-server-core"),
+    ("mariadb-backup", "mariadb-backup"),
+    ("mbstream", "mariadb-backup"),
+    ("mariadb-binlog", "mariadb-client"),
+    ("mariadb", "mariadb-client"),
+];
+const MYSQL_PROGRAMS: [(&str, &str); 3] =
+    [("mysqld", "mysql-server"), ("mysqlbinlog", "mysql-server"), ("mysql", "mysql-client")];
 const MYSQL_PLUGINS: [&str; 3] = ["semisync_source.so", "semisync_replica.so", "mysql_clone.so"];
+/// The servers' configuration has `wal_keep_size` and `max_slot_wal_keep_size`.
+const POSTGRESQL_VERSION_MIN: &str = "13";
 /// The first version of each series with MDEV-32551. Earlier ones count a cancelled wait for the standby as acknowledged,
 /// so the preloaded library can't delay its response, and a failover could lose the commit.
 const MARIADB_VERSIONS_MIN: [&str; 6] = ["10.11.7", "11.0.5", "11.1.4", "11.2.3", "11.3.2", "11.4.1"];
@@ -25,10 +39,20 @@ const SERVER_FOLDERS: [&str; 3] = ["sbin", "bin", "libexec"];
 const PLUGIN_FOLDERS: [&str; 5] =
     ["lib/mysql/plugin", "lib/plugin", "lib64/mysql/plugin", "lib64/mariadb/plugin", "lib/mariadb/plugin"];
 
-/// The reason why a prefix has no usable MariaDB or MySQL.
+/// Returns the programs of an engine with their packages. The first one is the server.
+pub fn programs_of(engine: Engine) -> &'static [(&'static str, &'static str)] {
+    match engine {
+        Engine::Postgres => &POSTGRESQL_PROGRAMS,
+        Engine::Mariadb => &MARIADB_PROGRAMS,
+        Engine::Mysql => &MYSQL_PROGRAMS,
+    }
+}
+
+/// The reason why a prefix has no usable version of an engine.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Defect {
     NoServer,
+    BrokenServer { server: PathBuf, reason: String },
     TooOld { version: String, minimum: &'static str },
     MissingFiles(Vec<PathBuf>),
 }
@@ -52,36 +76,45 @@ fn mariadb_minimum(version: &str) -> &'static str {
 
 #[derive(Default)]
 pub struct Scanner {
-    /// The output of `--version` and the program's modification time, so that each program is run only once.
+    /// Each program's modification time and output, so that it is run only once.
     outputs: BTreeMap<PathBuf, (SystemTime, String)>,
 }
 
 impl Scanner {
-    /// Returns the version of a server program, if it is one of `engine`.
-    fn version_of(&mut self, engine: Engine, server: &Path) -> Option<String> {
-        let modified = fs::metadata(server).and_then(|file| file.modified()).ok()?;
-        if self.outputs.get(server).is_none_or(|(cached, _)| *cached != modified) {
-            let mut command = Command::new(server);
-            command.args((engine != Engine::Postgres).then_some("--no-defaults")).arg("--version");
-            let output = command.stdin(Stdio::null()).output().ok().filter(|output| output.status.success())?;
-            self.outputs.insert(server.to_owned(), (modified, String::from_utf8(output.stdout).ok()?));
+    /// Returns None if the program doesn't exist.
+    fn output_of(&mut self, program: &Path, arguments: &[&str]) -> Option<Result<&str, String>> {
+        let modified = fs::metadata(program).and_then(|file| file.modified()).ok()?;
+        if self.outputs.get(program).is_none_or(|(cached, _)| *cached != modified) {
+            match programs::probe(program, arguments) {
+                Ok(output) => drop(self.outputs.insert(program.to_owned(), (modified, output))),
+                Err(reason) => return Some(Err(reason)),
+            }
         }
-        let (actual, version) = parse_version(&self.outputs.get(server)?.1)?;
-        (actual == engine).then_some(version)
+        Some(Ok(&self.outputs.get(program)?.1))
+    }
+
+    /// Returns the version and the path of the engine's server.
+    fn server(&mut self, engine: Engine, prefix: &Path) -> Result<(String, PathBuf), Defect> {
+        let arguments: &[&str] =
+            if engine == Engine::Postgres { &["--version"] } else { &["--no-defaults", "--version"] };
+        for server in SERVER_FOLDERS.map(|folder| prefix.join(folder).join(programs_of(engine)[0].0)) {
+            let Some(output) = self.output_of(&server, arguments) else { continue };
+            match output.and_then(|text| parse_version(text).ok_or_else(|| "it prints no version".to_owned())) {
+                Ok((actual, version)) if actual == engine => return Ok((version, server)),
+                Ok(_) => {}
+                // Debian's `mysqld` is a link to MariaDB.
+                Err(_) if server.is_symlink() && engine == Engine::Mysql => {}
+                Err(reason) => return Err(Defect::BrokenServer { server, reason }),
+            }
+        }
+        Err(Defect::NoServer)
     }
 
     /// Examines a folder that has one version of an engine, with its programs in `bin`.
     pub fn examine(&mut self, engine: Engine, prefix: &Path) -> Result<Package, Defect> {
-        let (name, programs, plugin_files): (_, &[&str], &[&str]) = match engine {
-            Engine::Postgres => ("postgres", &POSTGRESQL_PROGRAMS, &[]),
-            Engine::Mariadb => ("mariadbd", &MARIADB_PROGRAMS, &[]),
-            Engine::Mysql => ("mysqld", &MYSQL_PROGRAMS, &MYSQL_PLUGINS),
-        };
-        let mut servers = SERVER_FOLDERS.iter().map(|folder| prefix.join(folder).join(name));
-        let found = servers.find_map(|server| Some((self.version_of(engine, &server)?, server)));
-        let (version, server) = found.ok_or(Defect::NoServer)?;
+        let (version, server) = self.server(engine, prefix)?;
         let minimum = match engine {
-            Engine::Postgres => "",
+            Engine::Postgres => POSTGRESQL_VERSION_MIN,
             Engine::Mariadb => mariadb_minimum(&version),
             Engine::Mysql => MYSQL_VERSION_MIN,
         };
@@ -89,26 +122,45 @@ impl Scanner {
             return Err(Defect::TooOld { version, minimum });
         }
         let package = Package { engine, version, origin: Origin::System, prefix: prefix.to_owned(), server };
-        let programs = programs.iter().map(|program| package.bin().join(program));
-        let plugins = plugin_files.iter().map(|file| plugin_folder(prefix).join(file));
+        let programs = programs_of(engine)[1..].iter().map(|(program, _)| package.bin().join(program));
+        let plugins = MYSQL_PLUGINS.iter().filter(|_| engine == Engine::Mysql);
+        let plugins = plugins.map(|file| plugin_folder(prefix).join(file));
         let missing: Vec<PathBuf> = programs.chain(plugins).filter(|path| !path.exists()).collect();
         if missing.is_empty() { Ok(package) } else { Err(Defect::MissingFiles(missing)) }
     }
 
-    /// Returns the versions under a folder such as Debian's `/usr/lib/postgresql`.
-    pub fn postgresql(&mut self, root: &Path) -> Vec<Package> {
-        let prefixes = fs::read_dir(root).into_iter().flatten().flatten();
-        let mut packages: Vec<Package> =
-            prefixes.filter_map(|prefix| self.examine(Engine::Postgres, &prefix.path()).ok()).collect();
-        packages.sort_by(|a, b| a.version.cmp(&b.version));
-        packages
+    /// The prefix of the engine's server on the `PATH`, or else the one that `pg_config` names.
+    fn prefix_on_path(&mut self, engine: Engine) -> Option<PathBuf> {
+        let bin = match programs::find(programs_of(engine)[0].0) {
+            Some(server) => server.canonicalize().ok()?.parent()?.to_owned(),
+            None if engine == Engine::Postgres => {
+                self.output_of(&programs::find("pg_config")?, &["--bindir"])?.ok()?.trim().into()
+            }
+            None => return None,
+        };
+        bin.parent().map(Path::to_owned)
+    }
+
+    /// Examines each prefix that has the engine's server. The `PATH` counts only if the engine's folder has none.
+    pub fn examine_all(&mut self, settings: &EngineSettings, engine: Engine) -> Vec<Result<Package, Defect>> {
+        let mut prefixes: Vec<PathBuf> = match engine {
+            Engine::Postgres => {
+                fs::read_dir(&settings.postgresql).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+            }
+            Engine::Mariadb => vec![settings.mariadb.clone()],
+            Engine::Mysql => vec![settings.mysql.clone()],
+        };
+        prefixes.sort();
+        let mut results = Vec::from_iter(prefixes.iter().map(|prefix| self.examine(engine, prefix)));
+        if settings.on_path.contains(&engine) && results.iter().all(|result| *result == Err(Defect::NoServer)) {
+            results.extend(self.prefix_on_path(engine).map(|prefix| self.examine(engine, &prefix)));
+        }
+        results.retain(|result| *result != Err(Defect::NoServer));
+        results
     }
 
     pub fn scan(&mut self, settings: &EngineSettings) -> Vec<Package> {
-        let mut packages = self.postgresql(&settings.postgresql);
-        packages.extend(self.examine(Engine::Mariadb, &settings.mariadb));
-        packages.extend(self.examine(Engine::Mysql, &settings.mysql));
-        packages
+        Engine::ALL.into_iter().flat_map(|engine| self.examine_all(settings, engine)).flatten().collect()
     }
 }
 

@@ -10,7 +10,6 @@ use super::tools::Tools;
 use super::{parameters, time_zones};
 use crate::error::SqlError;
 use crate::files::blocking;
-use crate::node::Host;
 use breakwater_sql_contract::DatabaseRecord;
 use breakwater_supervisor::{Programs, run_command};
 use rustix::fs::{FlockOperation, flock};
@@ -125,12 +124,12 @@ impl Template {
         Ok(opened)
     }
 
-    async fn lock(host: &Host, tools: &Tools, lower_case_table_names: u8) -> io::Result<Template> {
+    async fn lock(caches: &[&Path], tools: &Tools, lower_case_table_names: u8) -> io::Result<Template> {
         let (engine, version) = (tools.dialect().engine(), &tools.installation.version);
         let family =
             format!("{TEMPLATES}/{}-{}-{lower_case_table_names}", engine.name(), engine.major_version(version));
         let open = |cache: &Path| Template::open_folder(&cache.join(&family)).map(|lock| (cache.join(&family), lock));
-        let (folder, lock) = open(host.installed.folder()).or_else(|_| open(&host.data))?;
+        let (folder, lock) = caches.iter().find_map(|cache| open(cache).ok()).ok_or(io::ErrorKind::PermissionDenied)?;
         let deadline = Instant::now() + LOCK_TIMEOUT;
         while let Err(error) = flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             if error != rustix::io::Errno::WOULDBLOCK || Instant::now() > deadline {
@@ -163,10 +162,11 @@ impl Template {
 }
 
 /// Creates the data directory in the server folder `home`. It has no binary log, no GTIDs and no account that can log in.
-pub async fn create(host: &Host, tools: &Tools, home: &Path, record: &DatabaseRecord) -> Result<(), SqlError> {
+/// The template is in the first of the `caches` that can be used.
+pub async fn create(caches: &[&Path], tools: &Tools, home: &Path, record: &DatabaseRecord) -> Result<(), SqlError> {
     let data = home.join(DATA);
     let lower_case_table_names = lower_case_table_names(tools.dialect(), &record.settings);
-    let template = Template::lock(host, tools, lower_case_table_names).await;
+    let template = Template::lock(caches, tools, lower_case_table_names).await;
     let template =
         template.inspect_err(|error| tracing::warn!(%error, "failed to open template, initializing instead"));
     if let Some(path) = template.as_ref().ok().map(Template::path).filter(|path| path.exists()) {

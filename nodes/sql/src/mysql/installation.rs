@@ -22,7 +22,12 @@ pub struct Installation {
 impl Installation {
     /// Returns the installation with the same major version. It fails while that is being downloaded.
     pub fn find(host: &Host, engine: Engine, version: &str) -> Result<Installation, SqlError> {
-        let Package { version, prefix, server, .. } = host.installed.find(engine, version)?;
-        Ok(Installation { dialect: Dialect::of(engine), version, plugins: plugin_folder(&prefix), prefix, server })
+        Ok(host.installed.find(engine, version)?.into())
+    }
+}
+
+impl From<Package> for Installation {
+    fn from(Package { engine, version, prefix, server, .. }: Package) -> Installation {
+        Installation { dialect: Dialect::of(engine), version, plugins: plugin_folder(&prefix), prefix, server }
     }
 }

@@ -27,7 +27,11 @@ fn binary_log_bytes(home: &Path) -> Result<u64, SqlError> {
 
 pub async fn sample(host: &Host, record: &DatabaseRecord) -> Result<Sample, SqlError> {
     let home = host.storage(&record.id)?.files();
-    let mut session = Session::open(&home, record).await?;
+    let is_replica = record.source.is_some() || record.group.primary != host.region.me;
+    query(&mut Session::open(&home, record).await?, &home, is_replica).await
+}
+
+pub async fn query(session: &mut Session, home: &Path, is_replica: bool) -> Result<Sample, SqlError> {
     let count = format!(
         "SELECT count(*) FROM information_schema.processlist
          WHERE {IS_CLIENT} AND NOT {IS_INTERNAL} AND user <> 'unauthenticated user'"
@@ -42,15 +46,15 @@ pub async fn sample(host: &Host, record: &DatabaseRecord) -> Result<Sample, SqlE
     let redo = |name| if session.dialect == Dialect::Mariadb { total(name) } else { 0.0 };
     let mut values = vec![
         ("DatabaseConnections", connections.parse().map_err(|_| SqlError::UnexpectedResponse("a number"))?),
-        ("BinLogDiskUsage", binary_log_bytes(&home)? as f64),
+        ("BinLogDiskUsage", binary_log_bytes(home)? as f64),
         ("ReadIOPS", total("Innodb_data_reads")),
         ("WriteIOPS", total("Innodb_data_writes") + redo("Innodb_log_writes")),
         ("ReadThroughput", total("Innodb_data_read")),
         ("WriteThroughput", total("Innodb_data_written") + redo("Innodb_os_log_written")),
     ];
-    if record.source.is_some() || record.group.primary != host.region.me {
-        let lag = Status::read(&mut session).await?.lag;
+    if is_replica {
+        let lag = Status::read(session).await?.lag;
         values.push(("ReplicaLag", lag.map_or(LAG_WHEN_STOPPED, |lag| lag.as_secs_f64())));
     }
-    Ok(Sample { values, pid: recorded_pid(&home), io: None })
+    Ok(Sample { values, pid: recorded_pid(home), io: None })
 }

@@ -46,6 +46,7 @@ mod stream;
 mod time_zones;
 mod tls;
 mod tools;
+pub mod trial;
 mod users;
 
 use crate::database::region_backup::RestoreReader;
@@ -119,7 +120,8 @@ impl Engine for Database<Mysql> {
 
     async fn create(&mut self, tools: &Tools, record: &DatabaseRecord) -> Result<(), SqlError> {
         let staging = self.empty_staging(tools).await?;
-        self.unless_superseded(record, record, creation::create(&self.host, tools, &staging, record)).await??;
+        let caches = self.host.caches();
+        self.unless_superseded(record, record, creation::create(&caches, tools, &staging, record)).await??;
         self.install_data(tools, &staging).await
     }
 

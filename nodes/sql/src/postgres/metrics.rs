@@ -7,6 +7,7 @@ use crate::error::SqlError;
 use crate::metrics::{QUERY_TIMEOUT, Sample};
 use crate::node::Host;
 use breakwater_sql_contract::DatabaseRecord;
+use std::path::Path;
 
 /// Each metric's name and SQL expression.
 const METRICS: [(&str, &str); 10] = [
@@ -48,9 +49,19 @@ const IO_TOTALS: [&str; 4] = [
     "(SELECT wal_write FROM pg_stat_wal)",
 ];
 
-/// Version 13 has no statistics of its WAL, so its metrics count only the writes of pages.
-const NO_WAL_STATISTICS: &str =
-    "WITH pg_stat_wal (wal_write, wal_bytes, wal_write_time, wal_sync_time) AS (VALUES (0, 0, 0, 0))";
+/// Provides the columns that `pg_stat_wal` has in versions 14 to 17. Version 13 has no statistics of its WAL, so its
+/// metrics count only the writes of pages.
+fn wal_statistics(major: Option<u32>) -> String {
+    let query = match major {
+        Some(..14) => "VALUES (0, 0, 0, 0)",
+        Some(14..18) | None => return String::new(),
+        Some(18..) => {
+            "SELECT sum(writes), (SELECT wal_bytes FROM pg_catalog.pg_stat_wal), sum(write_time), sum(fsync_time)
+             FROM pg_stat_io WHERE object = 'wal'"
+        }
+    };
+    format!("WITH pg_stat_wal (wal_write, wal_bytes, wal_write_time, wal_sync_time) AS ({query})")
+}
 
 /// The query for `written.pages`. Version 17 has removed these columns of `pg_stat_bgwriter`.
 fn written_pages(major: Option<u32>) -> &'static str {
@@ -61,15 +72,19 @@ fn written_pages(major: Option<u32>) -> &'static str {
     }
 }
 
+/// Returns the values of [`METRICS`] and [`IO_TOTALS`].
+pub async fn query(session: &Session, files: &Path) -> Result<Vec<Option<String>>, SqlError> {
+    let all: Vec<&str> = METRICS.iter().map(|(_, sql)| *sql).chain(IO_TOTALS).collect();
+    let major = major_version(files);
+    let with = wal_statistics(major);
+    let query = format!("{with} SELECT {} FROM ({}) AS written (pages)", all.join(", "), written_pages(major));
+    session.query(&query, QUERY_TIMEOUT).await?.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))
+}
+
 pub async fn sample(host: &Host, record: &DatabaseRecord, lags: &mut ExternalLags) -> Result<Sample, SqlError> {
     let files = host.storage(&record.id)?.files();
     let session = Session::open(&files, record.port(), "postgres").await?;
-    let all: Vec<&str> = METRICS.iter().map(|(_, sql)| *sql).chain(IO_TOTALS).collect();
-    let major = major_version(&files);
-    let with = if major == Some(13) { NO_WAL_STATISTICS } else { "" };
-    let query = format!("{with} SELECT {} FROM ({}) AS written (pages)", all.join(", "), written_pages(major));
-    let rows = session.query(&query, QUERY_TIMEOUT).await?;
-    let row = rows.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
+    let row = query(&session, &files).await?;
     let lag = lags.measure(host, record).await?;
     let values = METRICS.iter().zip(&row).map(|((name, _), value)| {
         (*name, lag.filter(|_| *name == "ReplicaLag").or_else(|| value.as_ref()?.parse().ok()).unwrap_or_default())

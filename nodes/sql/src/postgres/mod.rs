@@ -30,6 +30,7 @@ mod server;
 pub mod session;
 pub mod slots;
 mod starting;
+pub mod trial;
 pub mod version;
 pub mod wal;
 

@@ -11,13 +11,16 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// The module for each major version whose binary interface it implements.
-const LIBRARIES: [(u32, &[u8]); 3] = [
+const LIBRARIES: [(u32, &[u8]); 4] = [
     (15, include_bytes!(concat!(env!("OUT_DIR"), "/rdsutils-15.so"))),
     (16, include_bytes!(concat!(env!("OUT_DIR"), "/rdsutils-16.so"))),
     (17, include_bytes!(concat!(env!("OUT_DIR"), "/rdsutils-17.so"))),
+    (18, include_bytes!(concat!(env!("OUT_DIR"), "/rdsutils-18.so"))),
 ];
 /// From this version on a role needs ADMIN OPTION to manage another one, and the module authenticates `rds_iam`.
 pub const ADMIN_OPTION_FROM: u32 = 16;
+/// From this version on, a setting names the folders of extensions.
+const CONTROL_PATH_FROM: u32 = 18;
 const FOLDER: &str = "rds";
 /// The module's path, relative to the server's folder.
 pub const MODULE: &str = "rds/rdsutils.so";
@@ -48,7 +51,7 @@ const EXTENSIONS: [&str; 17] = [
 ];
 
 /// Statements that are appended to scripts, because the objects of a trusted extension belong to the superuser.
-const GRANTS: [(&str, &str); 7] = [
+const GRANTS: [(&str, &str); 8] = [
     (
         "amcheck--1.2--1.3.sql",
         "GRANT EXECUTE ON FUNCTION bt_index_check(regclass), bt_index_check(regclass, boolean),
@@ -61,6 +64,7 @@ const GRANTS: [(&str, &str); 7] = [
         "GRANT EXECUTE ON FUNCTION bt_index_check(regclass, boolean, boolean),
            bt_index_parent_check(regclass, boolean, boolean, boolean) TO rds_superuser;",
     ),
+    ("amcheck--1.4--1.5.sql", "GRANT EXECUTE ON FUNCTION gin_index_check(regclass) TO rds_superuser;"),
     ("dblink--1.2.sql", "GRANT USAGE ON FOREIGN DATA WRAPPER dblink_fdw TO rds_superuser WITH GRANT OPTION;"),
     // These write a file and start a process.
     (
@@ -78,10 +82,6 @@ const GRANTS: [(&str, &str); 7] = [
     ),
     ("postgres_fdw--1.0.sql", "GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO rds_superuser WITH GRANT OPTION;"),
 ];
-
-pub fn supports(major: u32) -> bool {
-    LIBRARIES.iter().any(|(version, _)| *version == major)
-}
 
 /// The major version of the server in this folder, if it can load modules from there.
 fn version_for_modules(folder: &Path) -> Option<u32> {
@@ -140,9 +140,15 @@ pub fn preload(config: &str, module: &str) -> String {
     format!("{config}shared_preload_libraries = '{module}{separator}{others}'\n")
 }
 
-/// Where the extensions of a server's program are: with Debian's layout, with conda-forge's, and after `make install`.
+/// Where the extensions of a server's program are: with Debian's layout, with conda-forge's, after `make install`, and
+/// with Fedora's.
 fn extension_folders(server: &Path, major: u32) -> impl Iterator<Item = PathBuf> {
-    let layouts = [(5, format!("share/postgresql/{major}")), (2, "share".into()), (2, "share/postgresql".into())];
+    let layouts = [
+        (5, format!("share/postgresql/{major}")),
+        (2, "share".into()),
+        (2, "share/postgresql".into()),
+        (2, "share/pgsql".into()),
+    ];
     layouts
         .into_iter()
         .filter_map(|(levels, share)| Some(server.ancestors().nth(levels)?.join(share).join("extension")))
@@ -165,7 +171,10 @@ fn trust(programs: &Programs, folder: &Path, major: u32) -> io::Result<()> {
     let Some(installed) = extension_folders(&server, major).find(|path| path.join("plpgsql.control").exists()) else {
         return Ok(());
     };
-    let copies = Path::new(FOLDER).join(installed.strip_prefix("/").unwrap_or(&installed));
+    let copies = match major < CONTROL_PATH_FROM {
+        true => Path::new(FOLDER).join(installed.strip_prefix("/").unwrap_or(&installed)),
+        false => Path::new(FOLDER).join("extension"),
+    };
     for entry in fs::read_dir(&installed)? {
         let file = entry?.file_name();
         let Some(addition) = file.to_str().and_then(addition) else { continue };
@@ -209,6 +218,7 @@ mod tests {
     fn extensions_are_found_beside_the_programs() {
         for (server, major, expected) in [
             ("/usr/lib/postgresql/15/bin/postgres", 15, "/usr/share/postgresql/15/extension"),
+            ("/usr/bin/postgres", 18, "/usr/share/pgsql/extension"),
             ("/engines/postgres-17.10/bin/postgres", 17, "/engines/postgres-17.10/share/extension"),
         ] {
             assert!(extension_folders(Path::new(server), major).any(|folder| folder == Path::new(expected)));

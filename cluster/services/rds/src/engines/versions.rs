@@ -55,7 +55,8 @@ pub fn for_copy(engine: Engine, version: &str) -> &str {
 }
 
 impl Context {
-    /// Returns the write of an event that names the program behind an instance, if that has another version.
+    /// Returns the write of an event that names the program behind an instance, if that has another version or one
+    /// that is newer than this release knows.
     pub async fn version_event(
         &self,
         call: &Call,
@@ -64,10 +65,13 @@ impl Context {
     ) -> Result<Option<Op>, AwsError> {
         let (engine, version) = (database.engine, &database.version);
         let (_, installed) = self.hosts.any_with(engine, version).await?;
-        if installed == *version {
+        let served = (installed != *version)
+            .then(|| format!("Engine version {version} is served by the installed {engine} {installed}."));
+        let untested = engine.untested_note(&installed).map(|note| format!("{note}."));
+        let message = Vec::from_iter(served.into_iter().chain(untested)).join(" ");
+        if message.is_empty() {
             return Ok(None);
         }
-        let message = format!("Engine version {version} is served by the installed {engine} {installed}.");
         Ok(Some(event(API.name, &call.scope, self.clock.unix_ms(), instance, ("notification", message))?))
     }
 

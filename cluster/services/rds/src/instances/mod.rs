@@ -19,7 +19,6 @@ pub mod restore;
 
 use crate::prelude::*;
 use breakwater_build::boxed;
-use breakwater_failover::Group;
 use breakwater_sql_contract::{FaultKind, KeyState, Master, Secret, key};
 use breakwater_types::NodeName;
 
@@ -128,41 +127,8 @@ impl InstanceRecord {
 
 /// Returns an empty database with default settings, whose only copy is on `primary`.
 pub fn new_database(id: &str, primary: NodeName, engine: Engine, version: String, master: Master) -> DatabaseRecord {
-    DatabaseRecord {
-        id: id.to_owned(),
-        number: 0,
-        version,
-        group: Group::new(primary.clone()),
-        nodes: vec![primary],
-        source: None,
-        master,
-        database: None,
-        settings: vec![],
-        is_stopped: false,
-        is_deleted: false,
-        restarts: 0,
-        restarted: 0,
-        failover_requested: false,
-        owner: vec![],
-        is_archived: false,
-        restore: None,
-        restore_failed: false,
-        final_backup: None,
-        iam_auth_enabled: false,
-        secret: None,
-        is_full: false,
-        fault: None,
-        encryption: None,
-        key_state: KeyState::Accessible,
-        restore_key: None,
-        size: None,
-        resize: None,
-        endpoint_port: None,
-        engine,
-        internal_secret: (engine != Engine::Postgres).then(|| new_secret(INTERNAL_SECRET_CHARS)),
-        external_source: None,
-        external_replicas: vec![],
-    }
+    let internal_secret = (engine != Engine::Postgres).then(|| new_secret(INTERNAL_SECRET_CHARS));
+    DatabaseRecord { internal_secret, ..DatabaseRecord::new(id, primary, engine, version, master) }
 }
 
 /// Returns a Multi-AZ database that is being created on sql-node-a1 and sql-node-b1.

@@ -61,7 +61,7 @@ pub async fn fetch_copy(
     source: &Upstream,
     log: &Path,
 ) -> Result<(), SqlError> {
-    creation::create(host, tools, home, record).await?;
+    creation::create(&host.caches(), tools, home, record).await?;
     home::write(&tools.programs, home, source.ca_file(), source.ca_pem.as_bytes())?;
     let private = PrivateServer { tools, home, record, log };
     match tools.dialect() {

@@ -1,5 +1,5 @@
-"""PostgreSQL 17, whose roles, statistics and binary interface differ from those of Debian 12's version.
-`tests/postgresql-versions/run` runs all other tests of RDS on it."""
+"""PostgreSQL 17 and 18, whose roles, statistics and binary interface differ from those of Debian 12's version.
+`tests/postgresql-versions/run` runs all other tests of RDS on them."""
 
 import tomllib
 import urllib.request
@@ -21,12 +21,17 @@ def rds(session):
     return session.client("rds", config=ONCE)
 
 
+@pytest.fixture(scope="module", params=["17", "18"])
+def major(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def instance(rds):
+def instance(rds, major):
     versions = rds.describe_db_engine_versions(Engine="postgres")["DBEngineVersions"]
-    if not any(version["MajorEngineVersion"] == "17" for version in versions):
-        pytest.skip("PostgreSQL 17 isn't installed, and can't be downloaded without micromamba")
-    instance = create(rds, EngineVersion="17", EnableIAMDatabaseAuthentication=True, BackupRetentionPeriod=0)
+    if not any(version["MajorEngineVersion"] == major for version in versions):
+        pytest.skip(f"PostgreSQL {major} isn't installed, and can't be downloaded without micromamba")
+    instance = create(rds, EngineVersion=major, EnableIAMDatabaseAuthentication=True, BackupRetentionPeriod=0)
     yield instance
     delete(rds, instance)
 
@@ -36,8 +41,8 @@ def sql(session, rds, instance):
     return lambda statement, **more: ask(session, rds, instance, statement, **more)
 
 
-def test_the_master_user_has_its_rights_and_no_others(sql):
-    assert sql("SELECT current_setting('server_version_num')::integer / 10000") == [(17,)]
+def test_the_master_user_has_its_rights_and_no_others(sql, major):
+    assert sql("SELECT current_setting('server_version_num')::integer / 10000") == [(int(major),)]
     sql("CREATE EXTENSION amcheck; CREATE EXTENSION dblink; CREATE PUBLICATION everything FOR ALL TABLES")
     sql("SELECT bt_index_check('pg_class_oid_index', true, true)")
     sql("CREATE ROLE deputy; GRANT rds_superuser, rds_replication, pg_maintain, pg_read_all_data TO deputy")
@@ -47,6 +52,20 @@ def test_the_master_user_has_its_rights_and_no_others(sql):
             "SELECT dblink_connect('host=127.0.0.1 password=x sslkey=a')"):
         with pytest.raises(InsufficientPrivilege):
             sql(statement)
+
+
+def test_only_the_master_user_creates_untrusted_extensions(sql):
+    sql("CREATE ROLE plain LOGIN PASSWORD 'another9'; GRANT CREATE ON DATABASE shop TO plain")
+    with pytest.raises(InsufficientPrivilege):
+        sql("CREATE EXTENSION pg_buffercache", user="plain", password="another9")
+    sql("CREATE EXTENSION pg_buffercache; CREATE TABLE public.here (n integer)", dbname="postgres")
+
+
+def test_the_parameters_of_autovacuum_can_be_changed(rds, instance, major):
+    pages = rds.get_paginator("describe_db_parameters").paginate(DBParameterGroupName=f"default.postgres{major}")
+    modifiable = set(pages.search("Parameters[?IsModifiable].ParameterName"))
+    assert {"autovacuum_naptime", "vacuum_cost_delay", "vacuum_freeze_min_age"} <= modifiable
+    assert not {"extension_control_path", "oauth_validator_libraries"} & modifiable
 
 
 def test_members_of_rds_iam_need_a_token_and_their_administrator_a_password(sql, rds, instance):
@@ -89,7 +108,7 @@ def test_writes_are_measured(rds, instance):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["16", "17"])
+@pytest.mark.parametrize("version", ["16", "17", "18"])
 def test_a_read_replica_has_logical_slots(session, rds, version):
     if not rds.describe_db_engine_versions(DBParameterGroupFamily=f"postgres{version}")["DBEngineVersions"]:
         pytest.skip(f"PostgreSQL {version} isn't installed, and can't be downloaded without micromamba")
