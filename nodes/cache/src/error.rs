@@ -50,8 +50,6 @@ pub enum CacheError {
     IncompatibleParameters(String),
     #[error("{0:?} isn't installed on this host")]
     NotInstalled(Engine),
-    #[error("the program doesn't print its version")]
-    UnknownVersion,
     #[error("the cache doesn't exist")]
     CacheNotFound,
     #[error("piece {0} is missing from the snapshot")]
@@ -83,7 +81,6 @@ impl CacheError {
             | Self::UnexpectedResponse(_) => Retry::Soon,
             Self::IncompatibleParameters(_)
             | Self::NotInstalled(_)
-            | Self::UnknownVersion
             | Self::CacheNotFound
             | Self::MissingPiece(_)
             | Self::KeyUnusable(_) => Retry::AfterChange,

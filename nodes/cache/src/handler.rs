@@ -64,6 +64,13 @@ impl Handler for EnginesHandler {
                     let reports = self.0.reports.lock().values().cloned().collect();
                     NodeResponse::Reports { reports, engines: self.0.engines.versions() }
                 }
+                NodeRequest::CheckProgram { engine } => {
+                    let engines = self.0.engines.clone();
+                    let detected = tokio::task::spawn_blocking(move || engines.detect(engine)).await;
+                    let detected = detected.map_err(|error| (Refusal::Failed, error.to_string()))?;
+                    detected
+                        .map_or_else(|problem| NodeResponse::Refused(problem.to_string()), |()| NodeResponse::Granted)
+                }
                 NodeRequest::GrantLease { id, n, generation } => {
                     match self.0.granted_leases.grant(&(id, n), generation) {
                         true => NodeResponse::Granted,

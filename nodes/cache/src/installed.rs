@@ -1,99 +1,137 @@
 //! The engines that are installed on this host. One that is missing at the start is detected when it is installed.
 
 use crate::error::CacheError;
-use breakwater_cache_contract::servers::Engine;
+use breakwater_cache_contract::servers::{Engine, VALKEY_PREFIX};
 use breakwater_net::idle;
+use breakwater_requirements::{Problem, is_older, programs};
 use breakwater_supervisor::{Programs, User};
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub const ENGINES: [Engine; 2] = [Engine::Redis, Engine::Memcached];
+pub const DEFAULT_FOLDER: &str = "/usr/bin";
+/// The servers' configuration has `bind-source-addr` and `cluster-port`. Ubuntu 22.04 has version 6.0.
+const REDIS_VERSION_MIN: &str = "7.0";
 
+/// An engine's program that runs.
+#[derive(Clone)]
 pub struct Package {
-    pub engine: Engine,
     pub program: &'static str,
-    /// The user that Debian's package creates.
-    user: &'static str,
-    /// The programs and their version, once they are detected.
-    found: OnceLock<(Programs, String)>,
-    is_warned: OnceLock<()>,
+    pub programs: Programs,
+    /// Such as `7.0.15`, or `Valkey 8.1.1`.
+    pub version: String,
 }
 
-pub struct Installed {
-    bin: PathBuf,
-    packages: [Package; 2],
+/// The names of an engine's programs, which Debian's packages have too, and of the users that distributions create for it.
+fn names(engine: Engine) -> (&'static [&'static str], [&'static str; 2]) {
+    match engine {
+        Engine::Redis => (&["redis-server", "valkey-server"], ["redis", "valkey"]),
+        Engine::Memcached => (&["memcached"], ["memcache", "memcached"]),
+    }
 }
 
 /// Extracts a version such as `7.0.15` from `Redis server v=7.0.15 sha=…` or `memcached 1.6.18`.
-fn version_of(program: &Path) -> Option<String> {
-    let output = std::process::Command::new(program).arg("--version").output().ok()?;
-    let text = String::from_utf8(output.stdout).ok()?;
-    let mut words = text.split_whitespace().map(|word| word.trim_start_matches("v="));
-    words.find(|word| word.starts_with(|c: char| c.is_ascii_digit())).map(str::to_owned)
+fn parse_version(output: &str) -> Option<&str> {
+    let mut words = output.split_whitespace().map(|word| word.trim_start_matches("v="));
+    words.find(|word| word.starts_with(|c: char| c.is_ascii_digit()))
 }
 
 impl Package {
-    fn new(engine: Engine, program: &'static str, user: &'static str) -> Self {
-        Package { engine, program, user, found: OnceLock::new(), is_warned: OnceLock::new() }
+    /// Returns the first of the engine's programs that runs. The `PATH` counts only with the default folder. It blocks.
+    pub fn find(engine: Engine, folder: &Path) -> Result<Package, Problem> {
+        let (names, _) = names(engine);
+        let in_folder = names.iter().map(|name| (*name, folder.join(name))).filter(|(_, path)| path.is_file());
+        let on_path = names.iter().filter_map(|name| Some((*name, programs::find(name)?)));
+        let mut first_problem = None;
+        for (program, path) in in_folder.chain(on_path.filter(|_| folder == Path::new(DEFAULT_FOLDER))) {
+            match Package::examine(engine, program, &path) {
+                Ok(package) => return Ok(package),
+                Err(problem) => drop(first_problem.get_or_insert(problem)),
+            }
+        }
+        let missing = || Problem::missing(format!("{} is missing in {}", names[0], folder.display()), names[0]);
+        Err(first_problem.unwrap_or_else(missing))
     }
 
-    /// Returns the user that the servers run as, and the program's version.
-    pub fn probe(&self, bin: &Path) -> Result<(Option<User>, String), CacheError> {
-        Ok((User::to_run_as(self.user)?, version_of(&bin.join(self.program)).ok_or(CacheError::UnknownVersion)?))
+    fn examine(engine: Engine, program: &'static str, path: &Path) -> Result<Package, Problem> {
+        let output = programs::check(path, &["--version"], program)?;
+        let version = parse_version(&output).ok_or_else(|| programs::broken(path, "it prints no version", program))?;
+        if engine == Engine::Redis && is_older(version, REDIS_VERSION_MIN) {
+            return Err(Problem::new(format!(
+                "Redis {version} is too old: install {REDIS_VERSION_MIN} or later, as from https://packages.redis.io, or \
+                 select its folder with `up --set cache-node:programs=FOLDER`"
+            )));
+        }
+        // Valkey also installs itself under Redis's name, and its version 7 doesn't print its own.
+        let is_valkey = engine == Engine::Redis && !output.starts_with("Redis");
+        let version = format!("{}{version}", if is_valkey { VALKEY_PREFIX } else { "" });
+        let [usual, other] = names(engine).1;
+        let user = User::to_run_as(usual).or_else(|error| User::to_run_as(other).map_err(|_| error));
+        let user = user.map_err(|error| Problem::missing(error.to_string(), program))?;
+        programs::check_in_path("setpriv", "util-linux")?;
+        let programs = Programs::new(path.with_file_name(""), user).killed_with_parent();
+        Ok(Package { program, programs, version })
     }
 
-    /// A package's program exists before its user and its libraries do, so a failure isn't final.
-    fn detect(&self, bin: &Path) {
-        if self.found.get().is_some() || !bin.join(self.program).exists() {
-            return;
-        }
-        match self.probe(bin) {
-            Ok((user, version)) => {
-                tracing::info!(program = self.program, version, "found a cache engine");
-                self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).killed_with_parent(), version));
-            }
-            Err(error) if self.is_warned.set(()).is_ok() => {
-                tracing::warn!(program = self.program, %error, "failed to run a cache engine, will retry");
-            }
-            Err(_) => {}
-        }
+    pub fn path(&self) -> PathBuf {
+        self.programs.bin().join(self.program)
     }
 }
 
-pub fn packages() -> [Package; 2] {
-    [Package::new(Engine::Redis, "redis-server", "redis"), Package::new(Engine::Memcached, "memcached", "memcache")]
+pub struct Installed {
+    folder: PathBuf,
+    /// A package stays when its program disappears, which an upgrade causes briefly.
+    packages: Mutex<Vec<(Engine, Package)>>,
 }
 
 impl Installed {
-    /// Detects the engines in `bin` now, and polls for the missing ones in the background.
-    pub fn start(bin: PathBuf) -> Arc<Self> {
-        let installed = Arc::new(Installed { bin, packages: packages() });
-        installed.detect();
+    /// Detects the engines now, and polls for the missing ones in the background.
+    pub fn start(folder: PathBuf) -> Arc<Self> {
+        let installed = Arc::new(Installed { folder, packages: Mutex::default() });
+        for problem in ENGINES.into_iter().filter_map(|engine| installed.detect(engine).err()) {
+            tracing::info!(%problem, "a cache engine is unavailable, will retry");
+        }
         tokio::spawn(installed.clone().poll());
         installed
     }
 
-    fn detect(&self) {
-        self.packages.iter().for_each(|package| package.detect(&self.bin));
+    /// Runs the engine's program, and uses it for new servers. It blocks.
+    pub fn detect(&self, engine: Engine) -> Result<(), Problem> {
+        let package = Package::find(engine, &self.folder)?;
+        let mut packages = self.packages.lock();
+        if !packages.iter().any(|(own, current)| *own == engine && current.version == package.version) {
+            tracing::info!(program = package.program, version = package.version, "found a cache engine");
+        }
+        packages.retain(|(other, _)| *other != engine);
+        packages.push((engine, package));
+        Ok(())
     }
 
+    /// A package's program exists before its user and its libraries do, so a failure isn't final.
     async fn poll(self: Arc<Self>) {
-        while self.versions().len() < self.packages.len() {
+        while self.versions().len() < ENGINES.len() {
             tokio::time::sleep(idle::aligned(POLL_INTERVAL)).await;
-            let installed = self.clone();
-            // Fails only when the runtime stops.
-            let _ = tokio::task::spawn_blocking(move || installed.detect()).await;
+            for engine in ENGINES.into_iter().filter(|engine| self.package(*engine).is_err()) {
+                let installed = self.clone();
+                // `CheckProgram` reports the problem.
+                let _ = tokio::task::spawn_blocking(move || installed.detect(engine)).await;
+            }
         }
     }
 
+    pub fn package(&self, engine: Engine) -> Result<Package, CacheError> {
+        let package = self.packages.lock().iter().find(|(own, _)| *own == engine).map(|(_, package)| package.clone());
+        package.ok_or(CacheError::NotInstalled(engine))
+    }
+
     pub fn programs(&self, engine: Engine) -> Result<Programs, CacheError> {
-        let package = self.packages.iter().find(|package| package.engine == engine);
-        let found = package.and_then(|package| package.found.get()).map(|(programs, _)| programs.clone());
-        found.ok_or(CacheError::NotInstalled(engine))
+        Ok(self.package(engine)?.programs)
     }
 
     pub fn versions(&self) -> Vec<(Engine, String)> {
-        self.packages.iter().filter_map(|package| Some((package.engine, package.found.get()?.1.clone()))).collect()
+        ENGINES.into_iter().filter_map(|engine| Some((engine, self.package(engine).ok()?.version))).collect()
     }
 }

@@ -29,6 +29,7 @@ mod requirements;
 mod sealed_dump;
 mod server;
 mod settings;
+mod users;
 
 pub use memcached::fuzz_memcached;
 pub use redis::fuzz_redis;

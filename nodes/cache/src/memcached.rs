@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Mutex;
 
 pub const SOCKET: &str = "memcached.sock";
+pub const SOCKET_ARGUMENTS: [&str; 6] = ["-s", SOCKET, "-a", "0700", "-U", "0"];
 const BUFFER_BYTES: usize = 16 << 10;
 /// Longer command lines are passed through without inspection.
 const LINE_BYTES_MAX: usize = 8 << 10;
@@ -18,9 +19,8 @@ const DISCOVERY_COMMANDS: [&[u8]; 2] = [b"config get cluster", b"get AmazonElast
 
 pub fn arguments(record: &CacheRecord, connections_max: usize) -> Vec<String> {
     let megabytes = (record.memory_bytes >> 20).max(1).to_string();
-    let mut arguments: Vec<String> =
-        ["-s", SOCKET, "-a", "0700", "-U", "0", "-m", &megabytes].map(str::to_owned).to_vec();
-    arguments.extend(["-c".to_owned(), connections_max.to_string()]);
+    let mut arguments = SOCKET_ARGUMENTS.map(str::to_owned).to_vec();
+    arguments.extend(["-m".to_owned(), megabytes, "-c".to_owned(), connections_max.to_string()]);
     for (name, value) in &record.settings {
         match (name.as_str(), value.as_str()) {
             ("max_item_size", value) => arguments.extend(["-I".to_owned(), value.to_owned()]),

@@ -2,7 +2,7 @@
 
 use crate::error::CacheError;
 use crate::server::dial;
-use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, User};
+use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER};
 use breakwater_supervisor::Timeout;
 use std::io;
 use std::net::IpAddr;
@@ -23,7 +23,7 @@ const READ_BYTES: usize = 256 << 10;
 
 /// The commands that are unavailable to clients. They are renamed, so that they are unknown commands as on AWS. They
 /// are also denied to all users, because SLOWLOG and MONITOR reveal the new names.
-const INTERNAL_COMMANDS: [&str; 12] = [
+pub const INTERNAL_COMMANDS: [&str; 12] = [
     "BGREWRITEAOF",
     "BGSAVE",
     "CONFIG",
@@ -37,12 +37,6 @@ const INTERNAL_COMMANDS: [&str; 12] = [
     "SLAVEOF",
     "SYNC",
 ];
-
-/// These are denied after each user's own rules, because they would let a user bypass access control.
-const DENIED: &str = "-psync -replconf -acl|setuser -acl|deluser -acl|load -acl|save -acl|list -acl|getuser -acl|log \
-    -cluster|addslots -cluster|addslotsrange -cluster|bumpepoch -cluster|delslots -cluster|delslotsrange -cluster|failover \
-    -cluster|flushslots -cluster|forget -cluster|links -cluster|meet -cluster|replicate -cluster|reset -cluster|saveconfig \
-    -cluster|set-config-epoch -cluster|setslot";
 
 /// A cache's parameters follow these, and so override them.
 const DEFAULTS: &str = "\
@@ -79,23 +73,6 @@ pub fn internal_name(command: &str) -> String {
     format!("{command}.INTERNAL")
 }
 
-/// A user's rules, in the syntax of `ACL SETUSER`.
-fn rules(user: &User) -> Vec<String> {
-    let mut rules = vec!["reset".to_owned(), if user.is_enabled { "on" } else { "off" }.to_owned()];
-    match user.passwords.is_empty() {
-        true => rules.push("nopass".to_owned()),
-        false => rules.extend(user.passwords.iter().map(|hash| format!("#{hash}"))),
-    }
-    // With `acl-pubsub-default allchannels`, `reset` grants all channels, and Redis then refuses a pattern for some.
-    if user.access.split_whitespace().any(|rule| rule.starts_with('&')) {
-        rules.push("resetchannels".to_owned());
-    }
-    rules.extend(user.access.split_whitespace().map(str::to_owned));
-    rules.extend(DENIED.split_whitespace().map(str::to_owned));
-    rules.extend(INTERNAL_COMMANDS.map(|command| format!("-{command}")));
-    rules
-}
-
 /// Quotes a value for the configuration file.
 fn quoted(value: &str) -> String {
     let mut quoted = String::from("\"");
@@ -123,18 +100,22 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, visible_dir: &str) -
     set("bind-source-addr", &address.to_string());
     set("replica-announce-ip", &address.to_string());
     set("tls-port", &record.replica_port(n).to_string());
-    set("unixsocket", SOCKET);
     set("masteruser", INTERNAL_USER);
     set("masterauth", &record.secret);
     if record.is_encrypted_at_rest() {
         // A crash report has the arguments of the last command.
         set("crash-log-enabled", "no");
     }
-    text.push_str(COMMON);
+    text + &fixed_config(&record.secret)
+}
+
+/// Returns the part of the configuration that all servers have. `secret` is the internal user's password.
+pub fn fixed_config(secret: &str) -> String {
+    let mut text = format!("{COMMON}unixsocket {SOCKET}\n");
     for command in INTERNAL_COMMANDS {
         text.push_str(&format!("rename-command {command} {}\n", internal_name(command)));
     }
-    text.push_str(&format!("user {INTERNAL_USER} on >{} ~* &* +@all\n", record.secret));
+    text.push_str(&format!("user {INTERNAL_USER} on >{secret} ~* &* +@all\n"));
     // The other users are created after the start, so that invalid rules can't prevent it.
     text + "user default off\n"
 }
@@ -339,26 +320,6 @@ impl Session {
         self.internal_command("CONFIG", &["SET", name, value]).await.map(|_| ())
     }
 
-    /// Creates or updates these users, and deletes all others except the internal one.
-    pub async fn set_users(&self, users: &[User]) -> Result<(), CacheError> {
-        for user in users {
-            let rules = rules(user);
-            let words: Vec<&str> =
-                ["ACL", "SETUSER", &user.name].into_iter().chain(rules.iter().map(String::as_str)).collect();
-            if let Err(error) = self.call(&words, COMMAND_TIMEOUT).await {
-                tracing::warn!(user = user.name, %error, "failed to apply a user's rules, disabling the user");
-                self.call(&["ACL", "SETUSER", &user.name, "reset"], COMMAND_TIMEOUT).await?;
-            }
-        }
-        let existing = self.call(&["ACL", "USERS"], COMMAND_TIMEOUT).await?;
-        for name in
-            existing.iter().filter(|name| *name != INTERNAL_USER && !users.iter().any(|user| user.name == **name))
-        {
-            self.call(&["ACL", "DELUSER", name], COMMAND_TIMEOUT).await?;
-        }
-        Ok(())
-    }
-
     /// Requests the data as a diskless replica would, so that nothing is written to this host's disk.
     pub async fn copy(self) -> Result<RdbStream, CacheError> {
         self.call(&["REPLCONF", "capa", "eof"], COMMAND_TIMEOUT).await?;
@@ -415,19 +376,6 @@ mod tests {
     #[test]
     fn values_are_escaped() {
         assert_eq!(quoted("a\"b\\c\nport 1"), r#""a\"b\\c\x0aport 1""#);
-    }
-
-    #[test]
-    fn a_users_rules_end_with_the_denied_commands() {
-        let user = User {
-            name: "app".to_owned(),
-            is_enabled: true,
-            passwords: vec!["ab".repeat(32)],
-            access: "~app:* +@all".to_owned(),
-        };
-        let all = rules(&user).join(" ");
-        assert!(all.starts_with(&format!("reset on #{} ~app:* +@all -psync", "ab".repeat(32))), "{all}");
-        assert!(rules(&User { passwords: vec![], ..user }).contains(&"nopass".to_owned()));
     }
 
     async fn next_reply(connection: &mut BufReader<UnixStream>) -> Result<Texts, CacheError> {

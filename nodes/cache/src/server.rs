@@ -2,6 +2,7 @@
 //! first and addressed by its descriptor.
 
 use crate::error::CacheError;
+use crate::installed::Package;
 use crate::redis::SOCKET;
 use breakwater_handover::Preload;
 use breakwater_supervisor::{Programs, SupervisorError, Timeout};
@@ -56,13 +57,13 @@ impl Server {
     /// Starts Redis so that it receives the connections that were made to `address` ([`receiver_name`]). If that fails,
     /// starts it without handover. `input` becomes its standard input.
     pub async fn start_redis(
-        programs: &Programs,
+        package: &Package,
         folder: &Path,
         address: SocketAddr,
         log: &Path,
         input: Option<&File>,
     ) -> Result<Server, CacheError> {
-        let program = "redis-server";
+        let (programs, program) = (&package.programs, package.program);
         let config = |visible_dir: &str| format!("{visible_dir}/{}", crate::redis::CONFIG);
         if let SocketAddr::V4(server) = address {
             let (mut command, visible_dir) = programs.server(folder, program, |visible_dir| {

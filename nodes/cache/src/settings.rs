@@ -12,7 +12,7 @@ const MEMCACHED_CONNECTIONS_MAX: usize = 65_000;
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub common: Common,
-    /// The folder that contains `redis-server` and `memcached`.
+    /// The folder that contains the engines' programs.
     pub programs: PathBuf,
     pub published: Published,
     /// The maximum number of client connections to one server of each engine.
@@ -33,7 +33,11 @@ impl Settings {
             redis_connections_max
         };
         Settings {
-            programs: source.or("programs", PathBuf::from("/usr/bin"), "folder of redis-server and memcached"),
+            programs: source.or(
+                "programs",
+                crate::installed::DEFAULT_FOLDER.into(),
+                "folder of redis-server or valkey-server, and of memcached",
+            ),
             published: Published {
                 first: source.required("caches", "endpoint of the first cache; the others use the following ports"),
                 own: source.optional("cache_addresses", "first of the addresses that are dedicated to one cache each"),

@@ -76,12 +76,30 @@ def test_redis_7_1_becomes_valkey_and_keeps_its_data(elasticache, new_group, new
     assert change(EngineVersion="8.0") == "OK"
     assert engine_of(elasticache, group) == ("valkey", "8.0.1", "default.valkey8")
     assert (described(elasticache, group)["Engine"], cache.get("greeting")) == ("valkey", "hello")
-    installed = cache.info("server")["redis_version"]
+    server = cache.info("server")
+    installed = f"Valkey {server['valkey_version']}" if "valkey_version" in server else f"Redis {server['redis_version']}"
     events = [event["Message"] for event in elasticache.describe_events(SourceIdentifier=group)["Events"]]
     for engine in ("redis 7.1.0", "valkey 7.2.6", "valkey 8.0.1"):
-        assert f"Engine {engine} is served by the installed Redis {installed}" in events
+        assert f"Engine {engine} is served by the installed {installed}" in events
     assert change(Engine="redis") == "OK"
-    assert engine_of(elasticache, group) == ("redis", installed, "default.redis7")
+    version = server["redis_version"] if installed.startswith("Redis 7.") else "7.1.0"
+    assert engine_of(elasticache, group) == ("redis", version, "default.redis7")
+
+
+def test_whatever_is_installed_serves_the_family_redis7_and_no_redis_8(elasticache, new_group):
+    versions = elasticache.describe_cache_engine_versions(Engine="redis")["CacheEngineVersions"]
+    assert {version["CacheParameterGroupFamily"] for version in versions} == {"redis7"}
+    assert {version["EngineVersion"][:3] for version in versions} >= {"7.0", "7.1"}
+    group = new_group(EngineVersion="7.0")
+    _, version, parameters = engine_of(elasticache, group)
+    assert version.startswith("7.0.") and parameters == "default.redis7"
+    request = {"ReplicationGroupId": name("g"), "ReplicationGroupDescription": "refused", "Engine": "redis", **SMALL}
+    assert outcome(elasticache.create_replication_group, **request, EngineVersion="8.0") == "InvalidParameterCombination"
+    # Newer servers have further commands that move slots.
+    cache = connect(elasticache, group)
+    for command in "CLUSTER MIGRATION CANCEL ALL", "CLUSTER SYNCSLOTS ACK", "CLUSTER FLUSHSLOT 1", "ACL SETUSER other":
+        with pytest.raises(redis.ResponseError, match=r"no permissions|unknown subcommand"):
+            cache.execute_command(*command.split())
 
 
 def test_valkey_has_versions_families_and_users(session, elasticache, new_group, new_parameters):

@@ -1,7 +1,8 @@
 """Caches report what is wrong with them, and recover: from a missing engine, a dead zone and parameters that servers reject."""
 
 import json
-import shutil
+import os
+import pathlib
 
 import pytest
 import redis
@@ -33,10 +34,11 @@ def region():
 
 
 def install(region):
-    for program in ("redis-server", "memcached"):
+    for program in ("redis-server", "valkey-server", "memcached"):
         link = region.directory / "engines" / program
-        if not link.exists():
-            link.symlink_to(shutil.which(program))
+        target = pathlib.Path(os.environ.get("BREAKWATER_PROGRAMS", "/usr/bin"), program)
+        if target.exists() and not link.exists():
+            link.symlink_to(target)
     for zone in "abc":
         wait_for("both engines", lambda zone=zone: has_engines(region, f"az-{zone}"))
 

@@ -210,6 +210,8 @@ impl CacheRecord {
     }
 }
 
+pub const VALKEY_PREFIX: &str = "Valkey ";
+
 /// A request to a cache-node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeRequest {
@@ -227,6 +229,9 @@ pub enum NodeRequest {
     EngineLog { id: String, n: u8, from: Position },
     /// Reads a member's slow commands from a position on, oldest first.
     SlowLog { id: String, n: u8, from: SlowLogPosition },
+    /// Runs an engine's program. The response is [`NodeResponse::Refused`] with the remedy if that fails. Earlier builds
+    /// refuse the request.
+    CheckProgram { engine: Engine },
 }
 
 /// How long a primary may accept writes after requesting a lease. The standby waits slightly longer before its
@@ -237,7 +242,7 @@ pub const LEASE_MS: u64 = 1_000;
 pub enum NodeResponse {
     Reports {
         reports: Vec<Report>,
-        /// The version of each engine.
+        /// The version of each engine. It has the prefix [`VALKEY_PREFIX`] if Valkey serves as Redis.
         engines: Vec<(Engine, String)>,
     },
     Granted,

@@ -1,7 +1,7 @@
 //! The part of creating a cache that replication groups and cache clusters share.
 
 use crate::admission;
-use crate::aliases::VALKEY;
+use crate::aliases::{VALKEY, alias_of_installed};
 use crate::conditions;
 use crate::describe::engine_name;
 use crate::events::cache_event;
@@ -200,7 +200,8 @@ impl CreateOptions {
             let (first, _) = ctx.hosts.choose_hosts(engine, version, 1, &[], &[]).await?;
             requested_zones = ctx.hosts.zone_repeated(&first, new.count);
         }
-        let (members, version) = ctx.hosts.choose_hosts(engine, version, new.count, &[], &requested_zones).await?;
+        let (members, installed) = ctx.hosts.choose_hosts(engine, version, new.count, &[], &requested_zones).await?;
+        let alias = if alias.is_some() { alias } else { alias_of_installed(engine, &installed, version)? };
         let mut zone_names = new.zones.iter().chain(new.shards.iter().flat_map(|shard| &shard.zones));
         let uses_aws_zone_names = zone_names.any(|zone| zones::is_aws_name(&ctx.hosts.region, zone));
         let subnet_group = match self.cache_subnet_group_name.as_deref() {
@@ -216,7 +217,7 @@ impl CreateOptions {
             id: format!("cache-{:026x}", rand::random::<u128>() >> 24),
             description: new.description,
             engine,
-            version,
+            version: installed,
             node_type,
             created_unix_ms: now,
             grown_unix_ms: now,

@@ -1,6 +1,6 @@
 //! DescribeCacheEngineVersions, which lists the versions that are installed on the hosts, and their aliases.
 
-use crate::aliases::{ALIASES, VALKEY};
+use crate::aliases::{ALIASES, REDIS_VERSIONS, VALKEY, is_offered};
 use crate::describe::{engine_name, family};
 use crate::prelude::*;
 
@@ -25,10 +25,14 @@ impl ResourceOperation for DescribeCacheEngineVersions {
         let installed: Vec<(Engine, String)> =
             ctx.hosts.poll().await.into_values().flat_map(|host| host.engines).collect();
         let has_aliases = ctx.can_store_new_fields() && installed.iter().any(|(engine, _)| *engine == Engine::Redis);
+        let offered = installed.iter().filter(|(engine, version)| is_offered(*engine, version));
+        let offered = Vec::from_iter(offered.map(|(engine, version)| (engine_name(*engine), version.as_str())));
+        let [oldest, _] = REDIS_VERSIONS;
+        let lacks_oldest = !offered.iter().any(|(_, version)| version.starts_with("7.0."));
+        let aliases = ALIASES.into_iter().rev().chain(lacks_oldest.then_some((engine_name(Engine::Redis), oldest)));
         // AWS lists these versions without their last number.
-        let aliases = ALIASES.iter().rev().filter_map(|(name, version)| Some((*name, version.rsplit_once('.')?.0)));
-        let installed = installed.iter().map(|(engine, version)| (engine_name(*engine), version.as_str()));
-        for (name, version) in installed.chain(aliases.filter(|_| has_aliases)) {
+        let aliases = aliases.filter_map(|(name, version)| Some((name, version.rsplit_once('.')?.0)));
+        for (name, version) in offered.into_iter().chain(aliases.filter(|_| has_aliases)) {
             let family = family(name, version);
             let matches_filter = |requested: &Option<String>, actual: &str| {
                 requested.as_deref().is_none_or(|requested| requested == actual)

@@ -16,13 +16,14 @@ use breakwater_resources::vpcs::scope_of;
 use breakwater_resources::zones;
 use breakwater_supervisor::Peers;
 use breakwater_types::{NodeKind, NodeName, Region, Zone};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(700);
+const NO_CAPACITY: &str = "InsufficientCacheClusterCapacity";
 
 /// A host's response to a poll.
 #[derive(Clone, Debug)]
@@ -135,7 +136,8 @@ impl Hosts {
     }
 
     /// Adds `count` members to the existing ones, and returns all with the engine's version. The new members are placed
-    /// in the `requested` zones in order, and otherwise spread over the zones.
+    /// in the `requested` zones in order, and otherwise spread over the zones. Hosts with `version` are preferred: all
+    /// may have been upgraded since the cache was created.
     pub async fn choose_hosts(
         &self,
         engine: Engine,
@@ -162,13 +164,18 @@ impl Hosts {
         let version_on = |host: &HostReport| {
             host.engines.iter().find(|(installed, _)| *installed == engine).map(|(_, installed)| installed.clone())
         };
-        let installed = responses.values().find_map(version_on);
-        let candidates: Vec<(&NodeName, &HostReport)> = responses
-            .iter()
-            .filter(|(_, host)| version_on(host).is_some_and(|installed| matches_version(&installed, version)))
-            .collect();
+        let hosts_with = |version: Option<&str>| -> Vec<(&NodeName, &HostReport)> {
+            let has_version = |host| version_on(host).is_some_and(|installed| matches_version(&installed, version));
+            responses.iter().filter(|(_, host)| has_version(host)).collect()
+        };
+        let candidates =
+            Some(hosts_with(version)).filter(|hosts| !hosts.is_empty()).unwrap_or_else(|| hosts_with(None));
         let Some((_, first)) = candidates.first() else {
-            return Err(engine_unavailable(engine, installed.as_deref(), version));
+            if let Some(host) = responses.keys().next() {
+                self.check_program(host, engine).await?;
+            }
+            let message = format!("No available host has {} installed.", engine_name(engine));
+            return Err(AwsError::client(NO_CAPACITY, message));
         };
         let version = version_on(first).unwrap_or_default();
         let mut members = existing.to_vec();
@@ -196,7 +203,21 @@ impl Hosts {
             let member = Member { n, host: (*host).clone(), restarts: 0 };
             members.push(member);
         }
+        let new_hosts: BTreeSet<&NodeName> = members[existing.len()..].iter().map(|member| &member.host).collect();
+        try_join_all(new_hosts.into_iter().map(|host| self.check_program(host, engine))).await?;
         Ok((members, version))
+    }
+
+    /// Fails if the host finds the engine's program missing or broken. Without a response, the cache's events report any
+    /// such failure.
+    async fn check_program(&self, host: &NodeName, engine: Engine) -> Result<(), AwsError> {
+        match self.peers.call(host, &NodeRequest::CheckProgram { engine }, POLL_TIMEOUT).await {
+            Ok(NodeResponse::Refused(problem)) => {
+                let message = format!("The host {host} can't run {}: {problem}.", engine_name(engine));
+                Err(AwsError::client(NO_CAPACITY, message))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the edge's routes to the endpoints of all caches.
@@ -265,17 +286,4 @@ pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
     requested.is_none_or(|requested| {
         version.strip_prefix(requested).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     })
-}
-
-/// The error for a request whose engine or version no responding host has.
-fn engine_unavailable(engine: Engine, installed: Option<&str>, version: Option<&str>) -> AwsError {
-    let package = if engine == Engine::Redis { "redis-server" } else { "memcached" };
-    let engine = engine_name(engine);
-    match (installed, version) {
-        (Some(_), Some(version)) => invalid_combination(format!("Cannot find version {version} for {engine}")),
-        _ => AwsError::client(
-            "InsufficientCacheClusterCapacity",
-            format!("No available host has {engine} installed. On Debian, run `apt-get install {package}`."),
-        ),
-    }
 }

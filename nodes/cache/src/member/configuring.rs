@@ -43,6 +43,7 @@ impl Member {
         input: Option<&fs::File>,
     ) -> Result<(Server, AppliedConfig), CacheError> {
         let (n, host) = (self.key.1, &self.host);
+        let package = host.engines.package(Engine::Redis)?;
         let (_, visible_dir) = programs.command(&self.folder, "");
         let write_config = |record: &CacheRecord| {
             let mut config = redis::config(record, n, host.address, &visible_dir);
@@ -57,7 +58,7 @@ impl Member {
         let mut record = record.clone();
         record.settings.retain(|(name, _)| name != ACTIVE_DEFRAG);
         write_config(&record)?;
-        match Server::start_redis(programs, &self.folder, address, &log, input).await {
+        match Server::start_redis(&package, &self.folder, address, &log, input).await {
             Ok(server) => return Ok((server, config_of(&record))),
             Err(CacheError::StartFailed { exit_code: Some(_), .. }) => {}
             Err(error) => return Err(error),
@@ -66,7 +67,7 @@ impl Member {
         // value.
         record.settings.retain(|(name, _)| name == DATABASES);
         write_config(&record)?;
-        Ok((Server::start_redis(programs, &self.folder, address, &log, input).await?, config_of(&record)))
+        Ok((Server::start_redis(&package, &self.folder, address, &log, input).await?, config_of(&record)))
     }
 
     /// Applies the changes that Redis accepts without a restart.
