@@ -59,6 +59,9 @@ Module._load = function (name, ...rest) {
   Module._load = load;
   return addon;
 };
+// Debian's Node.js also searches the system's modules, which AWS doesn't have.
+const lookupPaths = Module._resolveLookupPaths;
+Module._resolveLookupPaths = (...all) => lookupPaths(...all)?.filter((path) => !path.startsWith("/usr/")) ?? null;
 
 if (existsSync(`${__dirname}/client/index.mjs`)) {
   import("./client/index.mjs");

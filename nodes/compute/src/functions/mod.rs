@@ -22,7 +22,7 @@ mod unpack;
 mod variables;
 
 pub use init::{STEP as ENVIRONMENT_STEP, run_step as run_environment_step};
-pub use runtimes::{STEP as RUNTIME_STEP, note as runtimes_note, run_step as run_runtime_step};
+pub use runtimes::{STEP as RUNTIME_STEP, report as runtimes_report, run_step as run_runtime_step};
 pub use unpack::fuzz_function_code;
 
 use crate::host::{Control, Host};

@@ -116,9 +116,7 @@ impl Process {
 
         let cache = &functions.runtimes.cache;
         let mut mounts: Vec<_> = code.iter().map(|(tree, target)| (tree.path.clone(), (*target).to_owned())).collect();
-        if let Some(directory) = cache.directory(runtime) {
-            mounts.extend(["lang", "runtime"].map(|name| (directory.join(name), format!("/var/{name}"))));
-        }
+        mounts.extend(cache.mounts(runtime));
         let files = shared.files.iter().filter(|(.., language)| language.is_none_or(|only| only == runtime.language));
         mounts.extend(files.map(|(path, target, _)| (path.clone(), (*target).to_owned())));
         let network_variables = network::environment_variables(host, &invocation.account);

@@ -2,6 +2,7 @@
 
 mod cache;
 mod recipes;
+mod system;
 
 pub use cache::Cache;
 
@@ -9,7 +10,8 @@ use crate::host::Host;
 use crate::images;
 use crate::sandbox::OWN_PROGRAM;
 use anyhow::{Context, Result, ensure};
-use breakwater_lambda_contract::{RUNTIMES, Readiness, Runtime};
+use breakwater_lambda_contract::{Language, RUNTIMES, Readiness, Runtime};
+use breakwater_requirements::{Feature, Problem, Report};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -44,12 +46,29 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Describes the runtimes that the machine neither has nor can install, if there are any.
-pub fn note(settings: &crate::settings::Settings) -> Option<String> {
-    let cache = Cache::new(&settings.images, settings.functions.downloads).ok()?;
-    let (names, errors): (Vec<_>, Vec<_>) =
-        RUNTIMES.into_iter().filter_map(|runtime| Some((runtime.name, cache.check(runtime).err()?))).unzip();
-    Some(format!("Lambda lacks the runtimes {}: {}", names.join(", "), errors.first()?.root_cause()))
+/// Describes the runtimes that the machine neither has nor can install. It is a problem if that is true of all
+/// interpreters.
+pub fn report(settings: &crate::settings::Settings) -> Report {
+    let mut report = Report::new(Feature::Functions);
+    let cache = match Cache::new(&settings.images, settings.functions.downloads) {
+        Ok(cache) => cache,
+        Err(error) => return Report { problems: vec![Problem::new(format!("{error:#}"))], ..report },
+    };
+    let mut names_by_reason = BTreeMap::<Option<String>, Vec<&str>>::new();
+    for runtime in RUNTIMES.into_iter().filter(|runtime| runtime.language != Language::Provided) {
+        let reason = cache.check(runtime).err().map(|error| error.root_cause().to_string());
+        names_by_reason.entry(reason).or_default().push(runtime.name);
+    }
+    if !names_by_reason.contains_key(&None) {
+        let lacks_installer = |runtime| system::script_arguments(runtime, &system::interpreter(runtime)?).err();
+        let problem = RUNTIMES.into_iter().find_map(lacks_installer);
+        report.problems.extend(problem.or_else(|| names_by_reason.pop_first()?.0.map(Problem::new)));
+    }
+    report.notes.extend(names_by_reason.into_iter().map(|(reason, names)| match reason {
+        None => format!("the runtimes {}", names.join(", ")),
+        Some(reason) => format!("not {}: {reason}", names.join(", ")),
+    }));
+    report
 }
 
 pub struct Installer {
@@ -68,6 +87,9 @@ impl Installer {
     pub fn prepare(self: &Arc<Self>, runtime: Runtime) -> Readiness {
         if self.cache.has(runtime) {
             return Readiness::Ready;
+        }
+        if let Some(attempt) = self.attempts.lock().get(&runtime) {
+            return attempt.clone();
         }
         if let Err(error) = self.cache.check(runtime) {
             return Readiness::Unavailable(format!("{error:#}"));

@@ -16,6 +16,8 @@ pub struct Recipe {
     pub conda_packages: Vec<String>,
     /// It adds AWS's runtime client and SDK to the interpreter.
     pub script: &'static str,
+    /// The same for the system's interpreter.
+    pub system_script: &'static str,
     pub arguments: Vec<String>,
 }
 
@@ -40,6 +42,7 @@ fn python(runtime: Runtime) -> Recipe {
     Recipe {
         conda_packages: vec![format!("python=={}", runtime.version), format!("python_abi=*=*_{abi}"), "pip".to_owned()],
         script: include_str!("../../../guest/functions/python.sh"),
+        system_script: include_str!("../../../guest/functions/system-python.sh"),
         arguments: vec![format!("awslambdaric=={client}"), format!("boto3=={sdk}"), format!("botocore=={sdk}")],
     }
 }
@@ -57,6 +60,10 @@ fn nodejs(runtime: Runtime) -> Recipe {
     Recipe {
         conda_packages: vec![format!("nodejs=={}", runtime.version)],
         script: include_str!("../../../guest/functions/nodejs.sh"),
+        system_script: concat!(
+            include_str!("../../../guest/functions/system-nodejs.sh"),
+            include_str!("../../../guest/functions/nodejs.sh")
+        ),
         arguments,
     }
 }
