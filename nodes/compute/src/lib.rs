@@ -50,7 +50,9 @@ pub fn main() -> ExitCode {
         Some((balancers::STEP, rest)) => balancers::run_step(rest),
         Some((functions::ENVIRONMENT_STEP, [])) => functions::run_environment_step(),
         Some((functions::RUNTIME_STEP, rest)) => functions::run_runtime_step(rest),
-        Some((breakwater_requirements::STEP, _)) => return requirements::run_step(),
+        Some((breakwater_requirements::STEP | breakwater_requirements::TRIALS_STEP, _)) => {
+            return requirements::run_step();
+        }
         _ => return run_node(),
     };
     step.map_or_else(

@@ -1,15 +1,17 @@
-//! What the machine needs for instances and load balancers. The node waits for it, and `breakwater doctor` reports it.
+//! What the machine needs for instances, load balancers and functions. The node waits for it, and `breakwater doctor` reports it.
 
-use crate::sandbox::{Sandbox, ids};
+use crate::sandbox::{Sandbox, check_program, ids};
 use crate::settings::Settings;
 use crate::{balancers, functions, images, instances, network, volumes};
 use anyhow::{Context, Result, ensure};
 use breakwater_node::Source;
-use breakwater_requirements::{Feature, Problem, Report, is_older};
-use std::process::{Command, ExitCode};
+use breakwater_requirements::{Feature, Problem, Report, has_trials};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
-/// The configuration has `fd-hard-limit` and `idle-close-on-response`. Ubuntu 22.04 has version 2.4.
-const HAPROXY_VERSION_MIN: &str = "2.6";
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Fails with the first thing that the machine lacks.
 pub fn check(settings: &Settings, sandbox: &Sandbox) -> Result<()> {
@@ -31,12 +33,18 @@ pub fn run_step() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let mut results = if is_root { Vec::new() } else { ids::check() };
+    let mut notes = Vec::new();
     match Sandbox::enter(run_dir) {
         Ok(sandbox) => {
             results.extend(programs_and_devices(&settings, sandbox.is_privileged()));
             results.push(instances::check_namespaces());
             results.push(instances::check_cgroup(run_dir, sandbox.is_privileged()));
+            let is_worth_trying = has_trials() && results.iter().all(Result::is_ok);
+            if is_worth_trying {
+                results.push(try_instance(&sandbox, run_dir).map(|note| notes.extend(note)));
+            }
             results.push(sandbox.kill());
+            results.push(remove_cgroups(run_dir));
         }
         Err(error) => {
             results.push(Err(error));
@@ -45,35 +53,41 @@ pub fn run_step() -> ExitCode {
             results.extend((!is_root).then(|| instances::check_cgroup(run_dir, false)));
         }
     }
-    let mut instances = Report::new(Feature::Instances);
-    instances.notes.extend(images::note(&settings));
-    instances.notes.extend(functions::runtimes_note(&settings));
+    // It takes too long for each start of a node.
+    if has_trials() && images::note(&settings).is_some() {
+        results.push(check_program("mmdebstrap", &["--version"], "mmdebstrap").map(drop));
+    }
+    notes.extend(images::note(&settings));
+    let mut instances = Report { notes, ..Report::new(Feature::Instances) };
     for problem in results.into_iter().filter_map(Result::err).map(to_problem) {
         if !instances.problems.contains(&problem) {
             instances.problems.push(problem);
         }
     }
     let mut balancers = Report::new(Feature::LoadBalancers);
-    match haproxy() {
+    match balancers::check_program() {
         Ok(note) => balancers.notes.push(note),
         Err(error) => balancers.problems.push(to_problem(error)),
     }
-    breakwater_requirements::print(&[instances, balancers])
+    breakwater_requirements::print(&[instances, balancers, functions::runtimes_report(&settings)])
+}
+
+fn try_instance(sandbox: &Sandbox, run_dir: &Path) -> Result<Option<String>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let trial = async { tokio::time::timeout(TRIAL_TIMEOUT, instances::trial::run(sandbox, run_dir)).await };
+    runtime.block_on(trial).context("a trial of an instance timed out")?
+}
+
+/// They stay busy for a moment after the sandbox is killed.
+fn remove_cgroups(run_dir: &Path) -> Result<()> {
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
+    while let Err(error) = instances::remove_cgroups(run_dir) {
+        ensure!(Instant::now() < deadline, "failed to remove a cgroup: {error}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
 }
 
 fn to_problem(error: anyhow::Error) -> Problem {
     error.downcast().unwrap_or_else(|error| Problem::new(format!("{error:#}")))
-}
-
-/// Describes the installed HAProxy, whose first line is like `HAProxy version 2.6.12-1+deb12u1 2023/12/16`.
-fn haproxy() -> Result<String> {
-    let program = balancers::program()?;
-    let output = Command::new(&program).arg("-v").output().with_context(|| program.display().to_string())?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let version = text.split_whitespace().nth(2).context("HAProxy doesn't print its version")?;
-    ensure!(
-        !is_older(version, HAPROXY_VERSION_MIN),
-        "HAProxy {version} is too old: put version {HAPROXY_VERSION_MIN} or later on the PATH, as from https://haproxy.debian.net"
-    );
-    Ok(format!("HAProxy {version} at {}", program.display()))
 }

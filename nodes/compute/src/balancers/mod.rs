@@ -18,10 +18,11 @@ mod plan;
 mod process;
 mod rehearsal;
 mod runtime;
+mod sample;
 mod targets;
 mod traffic;
 
-pub use process::{STEP, program, run_step};
+pub use process::{STEP, check_program, run_step};
 pub use runtime::fuzz_haproxy;
 pub use traffic::report_traffic;
 

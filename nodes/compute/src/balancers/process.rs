@@ -8,15 +8,18 @@ use crate::sandbox::{
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_balancer_contract::routes::NodeSockets;
 use breakwater_handover::{Preload, SOCKET_VARIABLE};
+use breakwater_requirements::{has_trials, is_older, programs};
+use parking_lot::Mutex;
 use rustix::process::{Signal, pidfd_send_signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
+use std::io::Write;
 use std::net::TcpListener;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::io::unix::AsyncFd;
 
 /// The first argument of the program when it runs [`run_step`].
@@ -27,8 +30,50 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ERROR_CHARACTERS_MAX: usize = 500;
 
+/// The configuration has `fd-hard-limit` and `idle-close-on-response`. Ubuntu 22.04 has version 2.4.
+const VERSION_MIN: &str = "2.6";
+const UNTESTED_FROM: &str = "3.1";
+
+/// Returns HAProxy's path and version. The program is run again only after it has changed or failed.
+fn installed() -> Result<(PathBuf, String)> {
+    static CHECKED: Mutex<Option<((PathBuf, SystemTime), String)>> = Mutex::new(None);
+    let path = find_program("haproxy", "haproxy")?;
+    let file = (path.clone(), fs::metadata(&path)?.modified()?);
+    if let Some((_, version)) = CHECKED.lock().as_ref().filter(|(checked, _)| *checked == file) {
+        return Ok((path, version.clone()));
+    }
+    // The first line is like `HAProxy version 2.6.12-1+deb12u1 2023/12/16`.
+    let output = programs::check(&path, &["-v"], "haproxy")?;
+    let version = output.split_whitespace().nth(2);
+    let version = version.ok_or_else(|| programs::broken(&path, "it prints no version", "haproxy"))?;
+    ensure!(
+        !is_older(version, VERSION_MIN),
+        "HAProxy {version} is too old: put version {VERSION_MIN} or later on the PATH, as from https://haproxy.debian.net"
+    );
+    *CHECKED.lock() = Some((file, version.to_owned()));
+    Ok((path, version.to_owned()))
+}
+
 pub fn program() -> Result<PathBuf> {
-    find_program("haproxy", "haproxy")
+    Ok(installed()?.0)
+}
+
+/// Describes the installed HAProxy for `breakwater doctor`. In a trial, it also has it check a configuration.
+pub fn check_program() -> Result<String> {
+    let (path, version) = installed()?;
+    if has_trials() {
+        let mut command = Command::new(&path);
+        command.args(["-c", "-f", "/dev/stdin"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn()?;
+        child.stdin.take().context("the pipe is missing")?.write_all(super::sample::render().as_bytes())?;
+        let output = child.wait_with_output()?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let reason = errors.lines().find(|line| line.contains("[ALERT]")).unwrap_or(errors.trim());
+        ensure!(output.status.success(), "HAProxy {version} refuses a load balancer's configuration: {reason}");
+    }
+    let caveat =
+        if is_older(&version, UNTESTED_FROM) { "" } else { ", which is newer than the versions that were tested" };
+    Ok(format!("HAProxy {version} at {}{caveat}", path.display()))
 }
 
 fn step(name: &str) -> Command {

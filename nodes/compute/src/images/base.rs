@@ -2,7 +2,7 @@
 
 use super::builder::{BASE_SCRIPT, Build, DISK_SCRIPT, PLATFORM_SCRIPT};
 use super::{Platform, sources};
-use crate::sandbox::find_program;
+use crate::sandbox::{check_program, find_program};
 use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_compute_contract::images::BASE_IMAGE_GIB;
@@ -73,6 +73,7 @@ impl BaseImage {
             return Ok(path);
         }
         self.check().into_iter().collect::<Result<()>>()?;
+        check_program("mmdebstrap", &["--version"], "mmdebstrap")?;
         let original = self.platform.as_ref().map(|(_, base)| base.build(first_id, on_progress)).transpose()?;
         let lock = fs::create_dir_all(&self.directory)
             .and_then(|()| File::options().write(true).create(true).truncate(false).open(&lock_path))

@@ -87,13 +87,26 @@ impl Cgroups {
         fs::write(run_dir.join(LIST_FILE), list.collect::<String>()).context("failed to list the host's cgroups")?;
         create_all(&tops)?;
         enable_controllers(&tops.unified);
-        let is_available = |files: &[&str; 2]| tops.all().any(|top| files.iter().any(|file| top.join(file).exists()));
-        let missing: Vec<_> =
-            LIMIT_FILES.iter().filter(|(_, files)| !is_available(files)).map(|(name, _)| name).collect();
-        if !missing.is_empty() {
-            tracing::warn!(limits = ?missing, "cgroup controllers are not writable, instances run without these limits");
+        let cgroups = Cgroups(tops);
+        if let Some(problem) = cgroups.missing_limits() {
+            tracing::warn!(problem, "cgroup controllers are not writable");
         }
-        Ok(Cgroups(tops))
+        Ok(cgroups)
+    }
+
+    /// Names the limits that can't be enforced, with the remedy.
+    pub fn missing_limits(&self) -> Option<String> {
+        let is_available = |files: &[&str; 2]| self.0.all().any(|top| files.iter().any(|file| top.join(file).exists()));
+        let missing =
+            Vec::from_iter(LIMIT_FILES.iter().filter(|(_, files)| !is_available(files)).map(|(name, _)| *name));
+        let user = if self.0.unified.iter().any(|name| name == "user.slice") { " --user" } else { "" };
+        (!missing.is_empty()).then(|| {
+            format!(
+                "instances run without limits of {}: `systemd-run{user} --scope -p Delegate=yes breakwater up` gives \
+                 the region a cgroup of its own",
+                missing.join(", ")
+            )
+        })
     }
 
     pub fn of_instance(&self, id: &str) -> Cgroup {
@@ -109,6 +122,12 @@ impl Cgroups {
             }
         }
     }
+}
+
+/// Removes the cgroups that [`Cgroups::set_up`] has listed. It fails while they have processes.
+pub fn remove_listed(run_dir: &Path) -> io::Result<()> {
+    let list = fs::read_to_string(run_dir.join(LIST_FILE)).unwrap_or_default();
+    list.lines().try_for_each(|path| remove_tree(Path::new(path)))
 }
 
 fn children(cgroup: &Path) -> io::Result<Vec<PathBuf>> {

@@ -16,9 +16,10 @@ mod monitor;
 mod plan;
 mod processes;
 mod reconciler;
+pub mod trial;
 mod volume_failures;
 
-pub use cgroups::check as check_cgroup;
+pub use cgroups::{check as check_cgroup, remove_listed as remove_cgroups};
 pub use channel::Channel;
 pub use init::drop_descriptors_and_keys;
 pub use monitor::{fork, own_pid, probe as check_namespaces, run_step};

@@ -3,7 +3,7 @@
 
 use super::channel::{Channel, Progress};
 use super::processes::Exit;
-use super::{STEP, console, init};
+use super::{STEP, console, init, trial};
 use crate::sandbox::{OWN_PROGRAM, open_process};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -65,6 +65,11 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
                 waitpid(Some(child), WaitOptions::empty())?;
             }
             Ok(())
+        }
+        [name] if name == "trial" => {
+            let Some(child) = create_namespaces()? else { return trial::act_as_instance() };
+            let status = waitpid(Some(child), WaitOptions::empty())?.and_then(|(_, status)| status.exit_status());
+            std::process::exit(status.unwrap_or(1))
         }
         [name] if name == "boot" => boot(),
         _ => bail!("this step is internal"),

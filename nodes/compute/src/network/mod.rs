@@ -49,7 +49,7 @@ pub use plan::RunningBalancer;
 pub use tunnel::fuzz_packets;
 
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::find_program;
+use crate::sandbox::check_program;
 use anyhow::{Context, Result, anyhow};
 use breakwater_meta::records::NodeRecord;
 use breakwater_node::Source;
@@ -107,8 +107,8 @@ pub struct State {
 
 /// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
 pub fn check() -> Vec<Result<()>> {
-    let programs = [find_program("ip", "iproute2"), find_program("nft", "nftables")].map(|found| found.map(drop));
-    programs.into_iter().chain([tun_device::open_device().map(drop)]).collect()
+    let programs = [check_program("ip", &["-V"], "iproute2"), check_program("nft", &["--version"], "nftables")];
+    programs.into_iter().map(|output| output.map(drop)).chain([tun_device::open_device().map(drop)]).collect()
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.

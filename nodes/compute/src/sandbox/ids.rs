@@ -1,7 +1,7 @@
 //! The machine's user and group ids that instances run as.
 
-use super::find_program;
-use anyhow::{Context, Result, ensure};
+use super::{check_program, find_program};
+use anyhow::{Context, Result, bail};
 use rustix::process::{getegid, geteuid};
 use std::fs;
 use std::process::Command;
@@ -19,7 +19,7 @@ const MAPS: [(&str, &str, &str); 2] =
 
 /// Returns a result for each thing that [`map_sandbox`] needs for an ordinary user.
 pub fn check() -> Vec<Result<()>> {
-    let check = |(_, ranges, program)| [own_range(ranges).map(drop), find_program(program, "uidmap").map(drop)];
+    let check = |(_, ranges, program)| [own_range(ranges).map(drop), check_program(program, &[], "uidmap").map(drop)];
     MAPS.into_iter().flat_map(check).collect()
 }
 
@@ -33,8 +33,11 @@ pub fn map_sandbox(pid: u32) -> Result<()> {
             continue;
         }
         let numbers = [pid, 0, own, 1, 1, own_range(ranges)?, COUNT].map(|number| number.to_string());
-        let output = Command::new(find_program(program, "uidmap")?).args(numbers).output()?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+        let output = Command::new(find_program(program, "uidmap")?).args(numbers).output();
+        if !output.as_ref().is_ok_and(|output| output.status.success()) {
+            check_program(program, &[], "uidmap")?;
+            bail!("{program} failed: {}", String::from_utf8_lossy(&output?.stderr).trim());
+        }
     }
     Ok(())
 }

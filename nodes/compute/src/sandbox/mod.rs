@@ -15,7 +15,7 @@ pub use holder::{STEP, run_step};
 pub use namespaces::{NetNamespace, unshare};
 
 use anyhow::{Context, Result};
-use breakwater_requirements::Problem;
+use breakwater_requirements::programs;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
@@ -99,10 +99,12 @@ pub fn watch_readable(descriptor: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 
 /// Finds a program in `PATH` and in the administrator's directories, which an ordinary user's `PATH` lacks.
 pub fn find_program(name: &str, package: &str) -> Result<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = std::env::split_paths(&path).chain(["/usr/sbin", "/usr/bin", "/sbin", "/bin"].map(PathBuf::from));
-    let found = directories.map(|directory| directory.join(name)).find(|candidate| candidate.is_file());
-    Ok(found.ok_or_else(|| Problem::missing(format!("the program {name} is missing"), package))?)
+    Ok(programs::require(name, package)?)
+}
+
+/// Like [`find_program`], but also runs it with arguments that only print its version or usage, and returns the output.
+pub fn check_program(name: &str, arguments: &[&str], package: &str) -> Result<String> {
+    Ok(programs::check(&find_program(name, package)?, arguments, package)?)
 }
 
 /// Returns a descriptor that becomes readable when the process exits, and that no later process can be confused with.

@@ -23,6 +23,7 @@ pub mod region_backup;
 mod requests;
 mod step;
 mod store;
+pub mod trial;
 
 pub use copies::{VolumeCopy, copy};
 pub use file_system::fuzz_volume;
@@ -33,7 +34,7 @@ pub use mounting::bind_mount;
 pub use step::{STEP, run_program, run_step};
 
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::find_program;
+use crate::sandbox::check_program;
 use anyhow::{Context, Result};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume};
@@ -94,13 +95,16 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 
 /// Returns a result for each thing that the machine needs. It must be quick and leave nothing behind.
 pub fn check(is_privileged: bool) -> Vec<Result<()>> {
-    let e2fsck = find_program("e2fsck", "e2fsprogs").map(drop);
+    let tools = [("e2fsck", &["-V"][..]), ("mke2fs", &["-V"]), ("debugfs", &["-V"]), ("resize2fs", &[])];
+    let mut results = Vec::from(tools.map(|(name, arguments)| check_program(name, arguments, "e2fsprogs").map(drop)));
     if is_privileged {
-        return vec![e2fsck, loop_device::check()];
+        results.push(loop_device::check());
+    } else {
+        let fuse = File::options().read(true).write(true).open("/dev/fuse");
+        results.push(check_program("fuse2fs", &["-V"], "fuse2fs").map(drop));
+        results.push(fuse.map(drop).context("without root's privileges, volumes need access to /dev/fuse"));
     }
-    let fuse = File::options().read(true).write(true).open("/dev/fuse");
-    let fuse = fuse.map(drop).context("without root's privileges, volumes need access to /dev/fuse");
-    vec![e2fsck, find_program("fuse2fs", "fuse2fs").map(drop), fuse]
+    results
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.

@@ -7,6 +7,7 @@ use super::mount_options::MountOptions;
 use super::step::{Destination, Driver, MountStep, record_child};
 use crate::sandbox::unshare;
 use anyhow::{Context, Result, bail, ensure};
+use breakwater_requirements::programs;
 use rustix::fs::{AtFlags, CWD, Gid, Mode, OFlags, StatxAttributes, StatxFlags, Uid, statx};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags,
@@ -31,7 +32,10 @@ const MOUNT_POINT: &str = "/dev/.volume";
 /// The directory of an instance's device nodes. Each is a mount, so under the device's own name it would look mounted to
 /// scripts that search the mount table.
 const NODES: &str = "/dev/volumes";
-const FUSE_OPTIONS: &str = "no_default_opts,fakeroot,allow_other,default_permissions,use_ino,big_writes,auto_cache,negative_timeout=1,subtype=ext4";
+const FUSE_OPTIONS: &str =
+    "no_default_opts,fakeroot,allow_other,default_permissions,auto_cache,negative_timeout=1,subtype=ext4";
+/// Version 3 of libfuse refuses these options. With it, fuse2fs behaves as if it had them.
+const FUSE_2_OPTIONS: &str = ",use_ino,big_writes";
 const FLUSH_ENTRIES_MAX: usize = 10_000;
 const MOUNT_TABLE_BYTES_MAX: u64 = 4 << 20;
 
@@ -149,6 +153,7 @@ fn mount_with_fuse(
     pid_file: File,
     options: &MountOptions,
 ) -> Result<OwnedFd> {
+    let has_fuse_2 = programs::check(program, &["-V"], "fuse2fs")?.contains("FUSE library version: 2.");
     let devices = ["/dev/fuse", "/dev/null"].map(|path| clone_mount(Path::new(path)).map(|tree| (path, tree)));
     create_scratch()?;
     for device in devices {
@@ -161,7 +166,8 @@ fn mount_with_fuse(
     unshare(UnshareFlags::NEWNS)?;
     // The kernel checks permissions, because fuse2fs knows no supplementary groups.
     let access = if options.is_read_only { "ro" } else { "rw" };
-    let fuse_options = format!("{access},{FUSE_OPTIONS},fsname={}", source.display());
+    let older_options = if has_fuse_2 { FUSE_2_OPTIONS } else { "" };
+    let fuse_options = format!("{access},{FUSE_OPTIONS}{older_options},fsname={}", source.display());
     let mut command = Command::new(program);
     command.args(["/proc/self/fd/0", MOUNT_POINT, "-f", "-s", "-o", &fuse_options]);
     command.env_clear().current_dir("/").uid(0).gid(0).process_group(0);
@@ -199,7 +205,9 @@ pub fn bind_mount(source: &Path, target: &Path, restrictions: MountAttrFlags) ->
 }
 
 fn clone_mount(path: &Path) -> Result<OwnedFd> {
-    let tree = open_tree(CWD, path, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC);
+    // A user namespace may copy a directory only with the mounts below it.
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_RECURSIVE;
+    let tree = open_tree(CWD, path, flags);
     tree.with_context(|| format!("failed to bind {}", path.display()))
 }
 
@@ -221,7 +229,8 @@ fn set_attributes(
     #[allow(unsafe_code)]
     let result = unsafe {
         let (path, size) = (c"".as_ptr(), size_of_val(&attributes));
-        libc::syscall(libc::SYS_mount_setattr, tree.as_raw_fd(), path, libc::AT_EMPTY_PATH, attributes.as_ptr(), size)
+        let flags = libc::AT_EMPTY_PATH | libc::AT_RECURSIVE;
+        libc::syscall(libc::SYS_mount_setattr, tree.as_raw_fd(), path, flags, attributes.as_ptr(), size)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

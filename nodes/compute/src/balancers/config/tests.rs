@@ -1,11 +1,10 @@
 use super::*;
 use crate::balancers::rehearsal::Mode;
+use crate::balancers::sample::{self, ENVIRONMENT};
 use breakwater_balancer_contract::balancers::{Redirect, Rule, TcpListener};
 use breakwater_balancer_contract::targets::{HealthCheck, Protocol};
 use breakwater_balancer_contract::tls::{CipherMode, Policy};
 use breakwater_types::AccountId;
-
-const ENVIRONMENT: Environment = Environment { user: 65_534, edge: None, has_rehearsed: false };
 
 fn plan(rules: Vec<Rule>) -> NodePlan {
     let account = AccountId::new("111122223333").unwrap();
@@ -35,29 +34,9 @@ fn plan(rules: Vec<Rule>) -> NodePlan {
         closes_unhealthy: false,
     };
     let groups = ["a", "b", "c"].map(|id| (id.to_owned(), group(id))).into();
-    let balancer = LoadBalancer {
-        id: "1".to_owned(),
-        account: account.clone(),
-        name: "front".to_owned(),
-        vpc_id: "vpc-1".to_owned(),
-        is_internal: false,
-        interface_ids: Vec::new(),
-        listeners: vec![Listener { port: 80, rules, tls: None }],
-        idle_timeout_s: 60,
-        preserves_host_header: false,
-        drops_invalid_headers: false,
-        forwarded_for: ForwardedFor::Append,
-        kind: BalancerKind::Application,
-        tcp_listeners: Vec::new(),
-        access_logs: None,
-    };
-    NodePlan {
-        balancer,
-        interface_id: "eni-1".to_owned(),
-        groups,
-        local_targets: BTreeSet::new(),
-        mode: Mode::default(),
-    }
+    let mut plan = NodePlan { groups, ..sample::plan() };
+    plan.balancer.listeners[0].rules = rules;
+    plan
 }
 
 fn lines_with(config: &str, start: &str) -> Vec<String> {
