@@ -30,11 +30,21 @@ can_be_root() {
   [ "$(id -u)" = 0 ] || { command -v sudo >/dev/null && { sudo -n true 2>/dev/null || { [ -t 0 ] && sudo true; }; }; }
 }
 
-# apt-get fails at once if another one is running, and tests run in parallel. Ours are serialized by a lock on this file;
-# the timeout is for other installers, such as automatic updates.
+# apt-get fails at once if another one is running, and has no option to wait for the lock of its lists. Ours are serialized by
+# a lock on this file; the loop is for others, such as automatic updates.
 apt_get() {
-  as_root flock --close "$here/scripts/lib/common.sh" \
-    env DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o DPkg::Lock::Timeout=600 "$@"
+  local errors status has_waited='' deadline=$((SECONDS + 600))
+  while true; do
+    status=0
+    { errors=$(as_root flock --close "$here/scripts/lib/common.sh" \
+      env DEBIAN_FRONTEND=noninteractive LC_ALL=C apt-get -y -qq "$@" 2>&1 >&3 3>&-) || status=$?; } 3>&1
+    [[ $status != 0 && $errors == *"Could not get lock"* && $SECONDS -lt $deadline ]] || break
+    [ -n "$has_waited" ] || say "another program is installing or updating packages: waiting for up to ten minutes"
+    has_waited=1
+    sleep 2
+  done
+  [ -z "$errors" ] || say "$errors"
+  return $status
 }
 
 # Installs Debian packages that are missing.
@@ -96,13 +106,26 @@ need_mariadb() {
 need_engines() {
   local missing=() status=0
   compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
-  [ -x /usr/bin/redis-server ] || missing+=(redis-server)
+  [ -x /usr/bin/redis-server ] || [ -x /usr/bin/valkey-server ] || missing+=(redis-server)
   [ -x /usr/bin/memcached ] || missing+=(memcached)
   install_without_services "Databases and caches of these engines can't be created" "${missing[@]}" || status=1
   # Separately, because some systems lack these packages, and apt-get would then install none of the others.
   need_mariadb || status=1
   return $status
 }
+
+# Unpacks MariaDB into the folder $1, whose `usr` is then its prefix. Only its libraries are installed, so it works beside MySQL.
+unpack_mariadb() (
+  local packages=(mariadb-server-core mariadb-backup mariadb-client mariadb-client-core) libraries file
+  apt_get update || true
+  mapfile -t libraries < <(LC_ALL=C apt-cache depends "${packages[@]}" |
+    sed -nE '/libmariadb|-perl$/d; s/^ *Depends: (lib[^ ]+)$/\1/p' | sort -u)
+  apt_get install --no-install-recommends --no-remove --no-upgrade "${libraries[@]}" >/dev/null || return
+  mkdir -p "$1" && cd "$1" && apt-get -qq download "${packages[@]}" || return
+  for file in *.deb; do
+    dpkg-deb --extract "$file" . && rm "$file" || return
+  done
+)
 
 # Installs the programs with which compute-nodes run EC2 instances and load balancers.
 need_instance_programs() {
