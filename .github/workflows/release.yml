@@ -15,8 +15,7 @@ defaults:
 
 jobs:
   programs:
-    # Programs that are built on a newer system need a newer C library, and scripts/package refuses their wheel.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v6
@@ -26,7 +25,13 @@ jobs:
         if: github.ref_type == 'tag'
         run: grep --quiet --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Build the programs and the Debian package
-        run: scripts/package --only deb artifacts
+        # Programs that are built on the runner itself need a newer C library than 2.34.
+        run: |
+          docker run --rm --volume "$PWD:/checkout" --workdir /checkout --env GIT_CONFIG_COUNT=1 \
+            --env GIT_CONFIG_KEY_0=safe.directory --env GIT_CONFIG_VALUE_0=/checkout \
+            debian:12 scripts/package --only deb artifacts
+          sudo rm -rf .venv
+          sudo chown -R "$(id -u):$(id -g)" .
       - name: Build the wheel, the tar archive and the image
         env:
           BREAKWATER_PREBUILT: ${{ github.workspace }}/target/dist
@@ -56,7 +61,7 @@ jobs:
     needs: programs
     strategy:
       matrix:
-        runner: [ubuntu-22.04, ubuntu-24.04]
+        runner: [ubuntu-24.04, ubuntu-latest]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 15
     steps:
@@ -71,7 +76,7 @@ jobs:
         uses: ./packaging/action
         with:
           package: artifacts/*.whl
-          engines: postgresql
+          engines: postgresql mariadb mysql redis
       - name: Call the region
         env:
           ENDPOINT: ${{ steps.region.outputs.endpoint }}
