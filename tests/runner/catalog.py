@@ -47,6 +47,7 @@ END_TO_END = {
     "slow-link": Part(uses=("dynamodb",), is_long=True),
     "redis-suite": Part(uses=("elasticache",), is_long=True),
     "postgresql-versions": Part(uses=("rds",), is_long=True),
+    "redis-versions": Part(uses=("elasticache",), is_long=True),
     # It compiles.
     "broken": Part(uses=("dynamodb",), is_long=True, is_alone=True),
     # The story's alarm needs most of a core for its database.
@@ -58,6 +59,7 @@ END_TO_END = {
     # The kernel gives all containers together the share of one process, so busy tests would starve their nodes.
     "image": Part("tests/package", is_long=True, is_alone=True, may_skip=True, needs_docker=True),
     "containers": Part("tests/docker", is_alone=True, may_skip=True, needs_docker=True),
+    "debian-13": Part(is_long=True, is_alone=True, may_skip=True),
     "machines": Part(is_long=True, is_alone=True, may_skip=True),
 }
 # Their steps pass arguments on to pytest.

@@ -95,7 +95,8 @@ def test_doctor_names_what_is_missing_and_fails_only_for_what_is_required(tmp_pa
 
     report = output(*doctor, **machine)
     states = {feature: state for state, feature in re.findall(r"^(ok|missing) +([a-z-]+):", report, re.MULTILINE)}
-    assert states.pop("region") == "ok" and states.pop("instances") and set(states.values()) == {"missing"}, report
+    assert states.pop("region") == "ok" and states.pop("instances") and states.pop("functions"), report
+    assert set(states.values()) == {"missing"}, report
     assert "Redis 6.0.16 is too old" in report and "HAProxy 2.4.24-0ubuntu0.22.04.1 is too old" in report
     assert re.search(r"apt-get install .*memcached .*postgresql", report)
     assert output(*doctor, "--packages", "--require", "encrypted-databases,redis", **machine) == "postgresql\n"
@@ -106,7 +107,7 @@ def test_doctor_names_what_is_missing_and_fails_only_for_what_is_required(tmp_pa
     assert busy.returncode == 1 and f"port {FRONT + offset} is in use" in busy.stdout
     assert not (folder / "r").exists()
     # The ports of the running region are its own.
-    assert output(BREAKWATER, "doctor", "--require", "postgresql,redis,memcached").startswith("ok ")
+    assert output(BREAKWATER, "doctor", "--require", "all,mariadb").startswith("ok ")
 
 
 @pytest.fixture
@@ -118,7 +119,7 @@ def runner():
     region.remove()
 
 
-def run_action(runner, **inputs):
+def run_action(runner, environment=None, **inputs):
     """Runs the Action's step as GitHub's runner does, with the inputs in the variables that action.yml declares."""
     folder = HERE / "packaging/action"
     action = yaml.safe_load((folder / "action.yml").read_text())
@@ -132,6 +133,7 @@ def run_action(runner, **inputs):
         "GITHUB_ACTION_PATH": str(folder), "RUNNER_TEMP": str(runner.directory), "RUNNER_ENVIRONMENT": "self-hosted",
         "HOME": str(runner.directory), "PATH": f"{pathlib.Path(BREAKWATER).parent}:{os.environ['PATH']}",
     }
+    variables |= environment or {}
     command = ["bash", "-eo", "pipefail", "-c", step["run"]]
     return subprocess.run(command, env=variables, cwd=runner.directory, capture_output=True, text=True, timeout=300, check=False)
 
@@ -154,6 +156,16 @@ def test_the_action_starts_a_region_for_the_later_steps_of_a_job(runner):
     later_step = ("env", "-u", "AWS_PROFILE", "sh", "-c", '"$0" -c "$1" && echo "$AWS_REGION" && "$2" account list')
     printed = output(*later_step, sys.executable, IDENTIFY, BREAKWATER, **WITHOUT_PROFILES, **variables)
     assert printed == "http 444455556666 []\neu-west-1\n444455556666\n"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can install MariaDB's libraries")
+def test_the_action_unpacks_mariadb_where_its_packages_cannot_be_installed(runner):
+    runner.directory.chmod(0o755)
+    done = run_action(runner, {"BREAKWATER_MARIADB": "/nonexistent"}, engines="postgresql mariadb redis")
+    assert done.returncode == 0, done.stdout + done.stderr
+    prefix = assignments((runner.directory / "GITHUB_ENV").read_text())["BREAKWATER_MARIADB"]
+    assert re.search(rf"MariaDB \S+ in {prefix}\n", done.stdout) and prefix.startswith(str(runner.directory))
 
 
 @pytest.mark.parametrize(("inputs", "message"), [
