@@ -62,7 +62,7 @@ pub fn command(program: &OsStr) -> Command {
 
 /// Starts a program in the background after writing its pid file. If this process is interrupted first, or the file
 /// can't be written, the program never runs.
-/// It runs in the cgroup of the process `other`.
+/// It runs in the cgroup of `other`, which is one of the region's processes.
 pub fn start(mut command: Command, file: &Path, other: Option<u32>) -> Result<()> {
     let mut child = command.spawn().context("/bin/sh")?;
     let mut to_shell = child.stdin.take().context("no pipe to /bin/sh")?;
@@ -71,9 +71,7 @@ pub fn start(mut command: Command, file: &Path, other: Option<u32>) -> Result<()
     std::thread::spawn(move || child.wait());
     let at = started(pid).context("the process exited immediately")?;
     fs::write(file, format!("{pid} {at}\n")).with_context(|| file.display().to_string())?;
-    if let Some(other) = other {
-        crate::scope::join(pid, other);
-    }
+    crate::scope::place(pid, other);
     to_shell.write_all(b"\n").context("the process exited immediately")
 }
 

@@ -45,6 +45,10 @@ impl Doctor {
         let options = StartOptions { port_offset: self.port_offset, ..StartOptions::default() };
         let region = args.open(options.settings(&args.name))?;
         region.must_have(&options)?;
+        if !self.packages {
+            // The trials get the cgroup that `up` would give the hosts.
+            crate::scope::place(std::process::id(), None);
+        }
         let reports = doctor::examine(&region, if self.packages { Depth::Programs } else { Depth::Trials });
         let required = self.required_features();
         let is_required = |report: &&Report| required.contains(&report.feature);

@@ -102,14 +102,21 @@ fn vacate(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// systemd starts a service's later commands in its cgroup, which fails after [`vacate`] unless it is delegated.
-fn may_vacate(directory: &Path) -> bool {
+/// Whether a cgroup's children may have limits. In a unit that isn't delegated, systemd would stop the unit when the kernel
+/// kills a process for its memory, and couldn't start a service's later commands.
+pub fn is_delegated(directory: &Path) -> bool {
     let has_flag = |name: &str| getxattr(directory, name, &mut [0_u8; 1][..]).is_ok();
     // Before version 251, systemd sets no flag that an ordinary user can read. It delegates by changing the owner.
     let owner = |path: &Path| fs::metadata(path).map(|metadata| metadata.uid()).ok();
-    directory.extension().is_none_or(|kind| kind != "service")
+    directory.extension().is_none_or(|kind| kind != "scope" && kind != "service")
         || ["user.delegate", "trusted.delegate"].into_iter().any(has_flag)
         || owner(directory) != directory.parent().and_then(owner)
+        || directory.join(LEAF).exists()
+}
+
+/// Records that a unit is delegated. A user's own systemd sets no flag, and a node's sandbox can't call it.
+pub fn mark_delegated(directory: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(directory.join(LEAF))
 }
 
 /// The cgroup of the scope, service or container, if it is writable.
@@ -123,7 +130,7 @@ fn enclosing(own: &OwnCgroup) -> Option<&Path> {
 fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
     let directory = enclosing(own)?;
     let has_memory = fs::read_to_string(directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
-    if has_memory && may_vacate(directory) {
+    if has_memory && is_delegated(directory) {
         // The machine's top cgroup has no type, and may have both processes and controllers.
         let is_top = !directory.join("cgroup.type").exists();
         for _ in 0..VACATE_ATTEMPTS_MAX {
@@ -195,7 +202,9 @@ mod tests {
     fn cgroups_are_created_inside_the_scope_and_never_beside_it() {
         let mount_point = std::env::temp_dir().join(format!("breakwater-scopes-{}", std::process::id()));
         let scope = mount_point.join("app.slice/run.scope");
-        fs::create_dir_all(scope.join(LEAF)).unwrap();
+        fs::create_dir_all(&scope).unwrap();
+        assert!(is_delegated(&mount_point) && !is_delegated(&scope));
+        mark_delegated(&scope).unwrap();
         for directory in scope.join(LEAF).ancestors().take(3) {
             fs::write(directory.join("cgroup.procs"), "").unwrap();
         }
@@ -203,7 +212,7 @@ mod tests {
             let own = OwnCgroup { mount_point: mount_point.clone(), directory, is_read_only: false };
             assert_eq!(enclosing(&own), Some(scope.as_path()));
         }
-        assert!(may_vacate(&scope) && !may_vacate(Path::new("/nonexistent/cron.service")));
+        assert!(is_delegated(&scope));
         fs::remove_dir_all(mount_point).unwrap();
     }
 
