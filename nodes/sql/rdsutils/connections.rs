@@ -9,7 +9,7 @@ use core::mem::transmute;
 use core::ptr::null_mut;
 
 /// None of these names a file.
-const ALLOWED_OPTIONS: [&[u8]; 28] = [
+const ALLOWED_OPTIONS: [&[u8]; 30] = [
     b"application_name",
     b"channel_binding",
     b"client_encoding",
@@ -24,6 +24,8 @@ const ALLOWED_OPTIONS: [&[u8]; 28] = [
     b"keepalives_idle",
     b"keepalives_interval",
     b"load_balance_hosts",
+    b"max_protocol_version",
+    b"min_protocol_version",
     b"options",
     b"password",
     b"port",

@@ -304,7 +304,8 @@ def test_foreign_connections_use_passwords_and_no_files(sql, login, tmp_path):
         "ALTER ROLE app SUPERUSER",
         "ALTER ROLE app REPLICATION",
         "ALTER ROLE rdsadmin RESET ALL",
-        "SET rds.trusted_extensions = on",
+        "SELECT set_config(coalesce(max(name), 'rds.trusted_extensions'), 'on', false) FROM (SELECT 'extension_control_path' "
+    "WHERE current_setting('server_version_num')::integer >= 180000) AS newer (name)",
         "ALTER DATABASE postgres SET session_preload_libraries = 'adminpack'",
         "SELECT pg_create_physical_replication_slot('p')",
         "SELECT pg_create_logical_replication_slot('l', 'adminpack')",

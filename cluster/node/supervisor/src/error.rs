@@ -32,9 +32,9 @@ pub enum SupervisorError {
     ProgramIo { program: String, source: io::Error },
     #[error("{0} timed out without making progress")]
     ProgramTimeout(String),
-    /// `reason` is the last line of the program's error output.
+    /// `reason` is the last line of the program's error output, in which most programs give it.
     #[error("{program}: {reason}")]
-    ProgramFailed { program: String, reason: String },
+    ProgramFailed { program: String, reason: String, first_line: String },
 
     /// A record or message is damaged, or was written by an incompatible version.
     #[error("failed to encode or decode a record or message: {0}")]
@@ -49,8 +49,10 @@ pub enum SupervisorError {
 
 impl SupervisorError {
     pub fn program_failed(program: &str, stderr: &str) -> Self {
-        let reason = stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given");
-        SupervisorError::ProgramFailed { program: program.to_owned(), reason: reason.to_owned() }
+        let lines = || stderr.lines().filter(|line| !line.trim().is_empty());
+        let [first_line, reason] =
+            [lines().next(), lines().next_back()].map(|line| line.unwrap_or("no reason given").to_owned());
+        SupervisorError::ProgramFailed { program: program.to_owned(), reason, first_line }
     }
 
     pub fn retry(&self) -> Retry {

@@ -150,6 +150,8 @@ impl Scanner {
             Engine::Mariadb => vec![settings.mariadb.clone()],
             Engine::Mysql => vec![settings.mysql.clone()],
         };
+        // The folder may itself be the prefix of one version.
+        prefixes.extend((engine == Engine::Postgres).then(|| settings.postgresql.clone()));
         prefixes.sort();
         let mut results = Vec::from_iter(prefixes.iter().map(|prefix| self.examine(engine, prefix)));
         if settings.on_path.contains(&engine) && results.iter().all(|result| *result == Err(Defect::NoServer)) {

@@ -34,7 +34,13 @@ pub async fn initdb(
         let optional = collation.iter().copied().chain((!syncs).then_some("--no-sync"));
         fixed.chain(optional).map(str::to_owned).collect()
     };
-    programs.run(folder, "initdb", arguments, timeout).await
+    programs.run(folder, "initdb", arguments, timeout).await.map_err(|error| match error {
+        // The last lines only report that it cleans up.
+        SupervisorError::ProgramFailed { program, first_line, .. } => {
+            SupervisorError::program_failed(&program, &first_line)
+        }
+        error => error,
+    })
 }
 
 impl Database<Postgres> {
