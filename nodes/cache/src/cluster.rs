@@ -5,9 +5,11 @@
 
 use crate::error::CacheError;
 use crate::proxy::Fence;
-use crate::redis::{Session, internal_name};
+use crate::redis::{Session, field, internal_name};
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, Published};
 use breakwater_cache_contract::shards::{Range, Shard, expand, format_ranges, parse, server_id};
+use breakwater_requirements::is_older;
+use futures::future::{join_all, try_join_all};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -17,6 +19,7 @@ pub const NODES: &str = "nodes.conf";
 
 /// The number of slots that migrate together.
 pub const SLOTS_PER_BATCH: usize = 256;
+const SLOT_CONNECTIONS_MAX: usize = 64;
 const KEYS_PER_BATCH: usize = 100;
 /// The timeout for one batch of keys, during which their server is blocked.
 const MIGRATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -160,7 +163,7 @@ impl Session {
     /// Whether the server serves clients. A primary does so a few seconds after its start.
     pub async fn cluster_is_ready(&self) -> Result<bool, CacheError> {
         let info = self.command(&["CLUSTER", "INFO"]).await?.concat();
-        Ok(crate::redis::field(&info, "cluster_state") == Some("ok"))
+        Ok(field(&info, "cluster_state") == Some("ok"))
     }
 
     pub async fn meet(&self, peer: &Peer) -> Result<(), CacheError> {
@@ -178,25 +181,43 @@ impl Session {
         self.command(&["CLUSTER", "REPLICATE", id]).await.map(|_| ())
     }
 
+    /// Whether the server's replicas apply each change of a slot before it does, as from Valkey 8 on.
+    pub async fn replicates_slots(&self) -> Result<bool, CacheError> {
+        Ok(field(&self.info("server").await?, "valkey_version").is_some_and(|version| !is_older(version, "8")))
+    }
+
     /// Changes the slots in one pipeline, because the server writes to disk after each command that arrives separately.
+    /// A server that waits for its replicas takes one command of each connection at a time, so it gets many connections.
     async fn set_slots(&self, slots: &[u16], changes: &[&[&str]]) -> Result<(), CacheError> {
         let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
         let commands_for = |slot| changes.iter().map(move |words| [&["CLUSTER", "SETSLOT", slot], *words].concat());
-        self.all(&slots.iter().flat_map(|slot| commands_for(slot.as_str())).collect::<Vec<_>>()).await
+        let commands = Vec::from_iter(slots.iter().flat_map(|slot| commands_for(slot.as_str())));
+        if slots.len() < 2 || !self.replicates_slots().await? {
+            return self.all(&commands).await;
+        }
+        let parts = commands.chunks(changes.len() * slots.len().div_ceil(SLOT_CONNECTIONS_MAX));
+        let sessions = try_join_all(parts.clone().map(|_| self.another())).await?;
+        join_all(sessions.iter().zip(parts).map(|(session, part)| session.all(part))).await.into_iter().collect()
     }
 
     /// Makes this primary, whose id is `me`, the owner of these slots. `other` is another primary, if there is one. A
     /// fenced primary must stop claiming.
     pub async fn claim(&self, me: &str, slots: &[u16], other: Option<&str>, fence: &Fence) -> Result<(), CacheError> {
         self.command(&["CLUSTER", "BUMPEPOCH"]).await?;
+        let replicates_slots = self.replicates_slots().await?;
         for slots in slots.chunks(SLOTS_PER_BATCH) {
             if !fence.is_open() {
                 return Err(CacheError::Fenced);
             }
             let Some((last, others)) = slots.split_last() else { continue };
-            // `STABLE` clears any earlier import or export.
-            self.set_slots(others, &[&["STABLE"], &["NODE", me]]).await?;
-            self.set_slots(&[*last], &[&["STABLE"]]).await?;
+            if replicates_slots {
+                // Clients would be redirected in a circle while the server waits between `STABLE` and `NODE`.
+                self.set_slots(others, &[&["NODE", me]]).await?;
+            } else {
+                // `STABLE` clears any earlier import or export.
+                self.set_slots(others, &[&["STABLE"], &["NODE", me]]).await?;
+                self.set_slots(&[*last], &[&["STABLE"]]).await?;
+            }
             if let Some(other) = other {
                 // Redis broadcasts a new owner immediately only for a slot that was being imported, and includes the
                 // other slots then. The import is rejected if the server already owns the slot.

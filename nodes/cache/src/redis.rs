@@ -6,7 +6,7 @@ use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER};
 use breakwater_supervisor::Timeout;
 use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -126,6 +126,8 @@ pub struct Session {
     /// command.
     connection: Mutex<Option<BufReader<UnixStream>>>,
     server_pid: Option<u32>,
+    folder: PathBuf,
+    secret: String,
 }
 
 /// An RDB file that a running server streams.
@@ -223,9 +225,15 @@ impl Session {
         let stream = Timeout::for_response(COMMAND_TIMEOUT, None).run(dial(folder, SOCKET)).await;
         let stream = stream.ok_or(CacheError::Timeout("a connection to the server"))??;
         let server_pid = stream.peer_cred()?.pid().and_then(|pid| u32::try_from(pid).ok());
-        let session = Session { connection: Mutex::new(Some(BufReader::new(stream))), server_pid };
+        let connection = Mutex::new(Some(BufReader::new(stream)));
+        let session = Session { connection, server_pid, folder: folder.to_owned(), secret: secret.to_owned() };
         session.call(&["AUTH", INTERNAL_USER, secret], COMMAND_TIMEOUT).await?;
         Ok(session)
+    }
+
+    /// Opens another connection to the same server.
+    pub async fn another(&self) -> Result<Session, CacheError> {
+        Session::open(&self.folder, &self.secret).await
     }
 
     /// Whether the connection is lost, so that a new session is needed.
@@ -399,7 +407,8 @@ mod tests {
     #[tokio::test]
     async fn a_session_survives_an_error_reply_but_not_a_closed_connection() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let session = Session { connection: Mutex::new(Some(BufReader::new(ours))), server_pid: None };
+        let connection = Mutex::new(Some(BufReader::new(ours)));
+        let session = Session { connection, server_pid: None, folder: PathBuf::new(), secret: String::new() };
         theirs.write_all(b"-ERR first\r\n-ERR second\r\n+PONG\r\n").await.unwrap();
         let pipeline = session.all(&[vec!["A"], vec!["B"]]).await;
         assert!(matches!(pipeline, Err(CacheError::CommandRejected(text)) if text == "ERR first"));

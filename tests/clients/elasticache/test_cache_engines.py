@@ -131,16 +131,17 @@ def test_databases_output_limits_and_defragmentation(elasticache, new_group, new
     own = new_parameters("redis7", values)
     group = new_group(CacheParameterGroupName=own, NumCacheClusters=2)
     cache = connect(elasticache, group, db=31)
-    cache.set("large", "x" * (4 << 20))
+    # Valkey doesn't count a single large value, which it sends without a copy.
+    cache.rpush("large", *["x" * 1024] * 4096)
     wait_for("a replica", lambda: connect(elasticache, group, "ReaderEndpoint", db=31).exists("large"))
     with pytest.raises(redis.ResponseError, match="out of range"):
         connect(elasticache, group, db=32).ping()
     with pytest.raises(redis.ConnectionError):
-        cache.get("large")
+        cache.lrange("large", 0, -1)
 
     def is_readable():
         try:
-            return len(cache.get("large")) == 4 << 20
+            return len(cache.lrange("large", 0, -1)) == 4096
         except redis.ConnectionError:
             return False
 

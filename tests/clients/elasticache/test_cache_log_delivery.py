@@ -15,9 +15,8 @@ from stack_templates import Stack, resource
 
 pytestmark = pytest.mark.uses("cloudformation", "logs", "rds")
 
-# Runs for 20 ms, which is twice the default threshold of the slow log.
-SLOW_SCRIPT = """local function now() local time = redis.call('TIME') return time[1] * 1e6 + time[2] end
-local start = now() while now() < start + 20000 do end"""
+# Runs for several times the default threshold of the slow log, which is 10 ms. Newer servers stop the clock in a script.
+SLOW_SCRIPT = "for n = 1, 2e7 do end"
 
 
 @pytest.fixture(scope="module")
@@ -90,8 +89,8 @@ def test_both_logs_are_delivered_in_both_formats_through_a_failover(elasticache,
     elasticache.modify_replication_group(ReplicationGroupId=cache, LogDeliveryConfigurations=both("text"), ApplyImmediately=True)
     wait_for_statuses(elasticache, cache, "active", "active")
     elasticache.modify_replication_group(ReplicationGroupId=cache, PrimaryClusterId=f"{cache}-002", ApplyImmediately=True)
-    [promoted] = events("002", "engine-log", "MASTER MODE enabled")
-    assert re.match(rf"{cache}-002/0001:M \d\d \w+ \d+ [\d:.]+ UTC \* MASTER MODE", promoted)
+    [promoted] = events("002", "engine-log", " MODE enabled")
+    assert re.match(rf"{cache}-002/0001:M \d\d \w+ \d+ [\d:.]+ UTC \* (MASTER|PRIMARY) MODE", promoted)
     available(elasticache, cache)
     run_slow_command(second, "after")
     [slow] = events("002", "slow-log", "EVAL")
@@ -119,7 +118,7 @@ def test_a_delivery_needs_the_callers_permission(session, iam, elasticache, logs
     streams = logs.describe_log_streams(logGroupName=destination, logStreamNamePrefix="elasticache/")["logStreams"]
     assert [stream["logStreamName"] for stream in streams] == [f"elasticache/{cache}-001/0001/slow-log"]
     enable(elasticache, "engine-log")
-    delivered(logs, destination, "Redis is starting")
+    delivered(logs, destination, " is starting")
 
 
 @pytest.mark.long
@@ -133,7 +132,7 @@ def test_a_missing_log_group_is_an_error_until_it_exists_and_no_shard_loses_entr
     with log_group(logs, logGroupName=group):
         assert "Message" not in wait_for_statuses(elasticache, cache, "active", "error")[0]
         for member in described(elasticache, cache)["MemberClusters"]:
-            delivered(logs, group, "Redis is starting", logStreamNamePrefix=f"elasticache/{member}/")
+            delivered(logs, group, " is starting", logStreamNamePrefix=f"elasticache/{member}/")
 
 
 @pytest.mark.long
@@ -162,7 +161,7 @@ def test_stacks_change_deliveries_in_place_and_a_reboot_skips_no_command(session
     run_slow_command(endpoint, "first-run")
     delivered(logs, destination, "first-run", **streams)
     elasticache.reboot_cache_cluster(CacheClusterId=ids["Cluster"], CacheNodeIdsToReboot=["0001"])
-    wait_for("a second start", lambda: len(delivered(logs, destination, "Redis is starting", **streams)) == 2)
+    wait_for("a second start", lambda: len(delivered(logs, destination, " is starting", **streams)) == 2)
     run_slow_command(endpoint, "second-run")
     delivered(logs, destination, "second-run", **streams)
     for remaining in (["engine-log"], []):

@@ -156,8 +156,11 @@ impl Member {
         self.last_cluster_check = Some(Instant::now());
         let (session, shards) = (self.session()?, self.shards_of(&shard.cluster));
         let nodes = session.cluster().await?;
-        if matches!(self.role, Role::Replica { .. }) && nodes.iter().any(|node| node.is_me && node.has_open_slots) {
-            // A replica can't close migrating slots, and would never learn their new owner.
+        if matches!(self.role, Role::Replica { .. })
+            && nodes.iter().any(|node| node.is_me && node.has_open_slots)
+            && !session.replicates_slots().await?
+        {
+            // Redis's replica can't close migrating slots, and would never learn their new owner.
             self.kill().await;
             return Err(CacheError::NotReady("restarting a previous primary that has an unfinished slot migration"));
         }
