@@ -50,6 +50,11 @@ pub enum CacheError {
     IncompatibleParameters(String),
     #[error("{0:?} isn't installed on this host")]
     NotInstalled(Engine),
+    #[error(
+        "the installed server can't load data that another version of Redis or Valkey has saved: install that one again, \
+         or reboot the node to discard the data"
+    )]
+    ForeignData,
     #[error("the cache doesn't exist")]
     CacheNotFound,
     #[error("piece {0} is missing from the snapshot")]
@@ -81,6 +86,7 @@ impl CacheError {
             | Self::UnexpectedResponse(_) => Retry::Soon,
             Self::IncompatibleParameters(_)
             | Self::NotInstalled(_)
+            | Self::ForeignData
             | Self::CacheNotFound
             | Self::MissingPiece(_)
             | Self::KeyUnusable(_) => Retry::AfterChange,

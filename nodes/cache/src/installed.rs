@@ -6,6 +6,7 @@ use breakwater_net::idle;
 use breakwater_requirements::{Problem, is_older, programs};
 use breakwater_supervisor::{Programs, User};
 use parking_lot::Mutex;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,9 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub const ENGINES: [Engine; 2] = [Engine::Redis, Engine::Memcached];
 pub const DEFAULT_FOLDER: &str = "/usr/bin";
+/// It names the program that serves Redis on this host. Redis 8 and Valkey can't load each other's data, so a host stays with
+/// one for as long as that is installed.
+const CHOICE_FILE: &str = "redis-program";
 /// The servers' configuration has `bind-source-addr` and `cluster-port`. Ubuntu 22.04 has version 6.0.
 const REDIS_VERSION_MIN: &str = "7.0";
 
@@ -40,20 +44,32 @@ fn parse_version(output: &str) -> Option<&str> {
 }
 
 impl Package {
-    /// Returns the first of the engine's programs that runs. The `PATH` counts only with the default folder. It blocks.
-    pub fn find(engine: Engine, folder: &Path) -> Result<Package, Problem> {
-        let (names, _) = names(engine);
-        let in_folder = names.iter().map(|name| (*name, folder.join(name))).filter(|(_, path)| path.is_file());
-        let on_path = names.iter().filter_map(|name| Some((*name, programs::find(name)?)));
+    /// Returns the engine's program, which is the `preferred` one if that exists. The `PATH` counts only with the default
+    /// folder. It blocks.
+    pub fn find(engine: Engine, folder: &Path, preferred: &str) -> Result<Package, Problem> {
+        let mut names = names(engine).0.to_vec();
+        let text = format!("{} is missing in {}", names[0], folder.display());
+        let missing = match programs::find(names[0]) {
+            Some(other) => {
+                Problem::new(format!("{text}, which the setting programs names: link {} there", other.display()))
+            }
+            None => Problem::missing(text, names[0]),
+        };
+        names.sort_by_key(|name| *name != preferred);
         let mut first_problem = None;
-        for (program, path) in in_folder.chain(on_path.filter(|_| folder == Path::new(DEFAULT_FOLDER))) {
-            match Package::examine(engine, program, &path) {
-                Ok(package) => return Ok(package),
-                Err(problem) => drop(first_problem.get_or_insert(problem)),
+        for name in names {
+            let on_path = programs::find(name).filter(|_| folder == Path::new(DEFAULT_FOLDER));
+            for path in [folder.join(name)].into_iter().filter(|path| path.is_file()).chain(on_path) {
+                match Package::examine(engine, name, &path) {
+                    Ok(package) => return Ok(package),
+                    Err(problem) => drop(first_problem.get_or_insert(problem)),
+                }
+            }
+            if name == preferred && first_problem.is_some() {
+                break;
             }
         }
-        let missing = || Problem::missing(format!("{} is missing in {}", names[0], folder.display()), names[0]);
-        Err(first_problem.unwrap_or_else(missing))
+        Err(first_problem.unwrap_or(missing))
     }
 
     fn examine(engine: Engine, program: &'static str, path: &Path) -> Result<Package, Problem> {
@@ -83,14 +99,16 @@ impl Package {
 
 pub struct Installed {
     folder: PathBuf,
+    choice_file: PathBuf,
     /// A package stays when its program disappears, which an upgrade causes briefly.
     packages: Mutex<Vec<(Engine, Package)>>,
 }
 
 impl Installed {
     /// Detects the engines now, and polls for the missing ones in the background.
-    pub fn start(folder: PathBuf) -> Arc<Self> {
-        let installed = Arc::new(Installed { folder, packages: Mutex::default() });
+    pub fn start(folder: PathBuf, data_dir: &Path) -> Arc<Self> {
+        let installed =
+            Arc::new(Installed { folder, choice_file: data_dir.join(CHOICE_FILE), packages: Mutex::default() });
         for problem in ENGINES.into_iter().filter_map(|engine| installed.detect(engine).err()) {
             tracing::info!(%problem, "a cache engine is unavailable, will retry");
         }
@@ -100,7 +118,14 @@ impl Installed {
 
     /// Runs the engine's program, and uses it for new servers. It blocks.
     pub fn detect(&self, engine: Engine) -> Result<(), Problem> {
-        let package = Package::find(engine, &self.folder)?;
+        let preferred = fs::read_to_string(&self.choice_file).unwrap_or_default();
+        let package = Package::find(engine, &self.folder, &preferred)?;
+        if engine == Engine::Redis
+            && package.program != preferred
+            && let Err(error) = fs::write(&self.choice_file, package.program)
+        {
+            tracing::warn!(%error, "failed to store the choice of a cache engine, will retry");
+        }
         let mut packages = self.packages.lock();
         if !packages.iter().any(|(own, current)| *own == engine && current.version == package.version) {
             tracing::info!(program = package.program, version = package.version, "found a cache engine");

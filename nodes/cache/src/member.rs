@@ -80,7 +80,8 @@ struct Member {
     /// The parameters in `applied` that the server rejected, each with its error.
     rejected: BTreeMap<String, String>,
     certificate: Certificate,
-    restarts: u32,
+    /// The record's count of requested restarts at the last reconciliation.
+    restarts: Option<u32>,
     failures: u32,
     proxy: Option<(Arc<Proxy>, JoinHandle<()>)>,
     /// The wait of a primary without data for an unreachable standby.
@@ -121,7 +122,7 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         applied: None,
         rejected: BTreeMap::new(),
         certificate: Certificate::default(),
-        restarts: 0,
+        restarts: None,
         failures: 0,
         proxy: None,
         standby_wait: None,
@@ -203,12 +204,13 @@ impl Member {
             return self.power_off(revision, &record).await;
         }
         self.without_power_since = None;
-        if self.server.is_some() && member.restarts != self.restarts {
+        if self.restarts.replace(member.restarts).is_some_and(|previous| previous != member.restarts) {
             tracing::info!(cache = self.key.0, member = self.key.1, "restarting server on request");
             crate::logs::save_slow_log(&self.host, &self.key).await;
             self.kill().await;
+            // A server that can't load its saved data starts without it.
+            self.invalidate_saved_data();
         }
-        self.restarts = member.restarts;
         self.ensure_session(&record).await?;
         match record.engine {
             Engine::Memcached => self.run_memcached(&record).await?,
@@ -387,8 +389,10 @@ impl Member {
         programs.chown(&self.folder).map_err(failed)?;
         programs.install_certificate(&self.folder, &self.host.identity).map_err(failed)?;
         self.write_cluster(&programs, record)?;
-        let (server, applied) = self.launch_redis(&programs, record, dump.memory.as_ref()).await?;
-        let session = Session::open(&self.folder, &record.secret).await?;
+        let launched = self.launch_redis(&programs, record, dump.memory.as_ref()).await;
+        let (server, applied) = launched.map_err(|error| self.explain_failed_start(error))?;
+        let session = Session::open(&self.folder, &record.secret).await;
+        let session = session.map_err(|error| self.explain_failed_start(error))?;
         if dump.is_temporary {
             while redis::number(&session.info("persistence").await?, "loading") > 0 {
                 tokio::time::sleep(POLL_INTERVAL).await;

@@ -153,7 +153,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         restore: Restore::new(&common.data_dir, &common.run_dir),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
-        engines: Installed::start(settings.programs.clone()),
+        engines: Installed::start(settings.programs.clone(), &common.data_dir),
         certificate: joining.certificate.clone(),
         limits: ConnectionLimits::new(
             settings.redis_connections_max,

@@ -31,7 +31,7 @@ pub fn run_step() -> ExitCode {
 
 async fn report(settings: &Settings, engine: Engine) -> Report {
     let mut report = Report::new(if engine == Engine::Redis { Feature::Redis } else { Feature::Memcached });
-    let package = match Package::find(engine, &settings.programs) {
+    let package = match Package::find(engine, &settings.programs, "") {
         Ok(package) => package,
         Err(problem) => return Report { problems: vec![problem], ..report },
     };

@@ -25,7 +25,7 @@ def region():
     # Servers run as users of their own.
     region.directory.chmod(0o755)
     (region.directory / "engines").mkdir()
-    region.settings = f'cache-node: programs = "{region.directory / "engines"}"'
+    region.environment["BREAKWATER_PROGRAMS"] = str(region.directory / "engines")
     try:
         region.up()
         yield region
@@ -208,4 +208,28 @@ def test_a_corrected_group_repairs_a_memcached_that_cannot_start(elasticache):
     change({"max_item_size": str(2 << 20)})
     elasticache.reboot_cache_cluster(CacheClusterId=cluster, CacheNodeIdsToReboot=["0001"])
     assert stores(elasticache, cluster)
+    elasticache.delete_cache_cluster(CacheClusterId=cluster)
+
+
+def test_saved_data_of_another_server_is_named_and_a_reboot_discards_it(region, elasticache):
+    cluster = name("foreign")
+    elasticache.create_cache_cluster(CacheClusterId=cluster, Engine="redis", **SMALL)
+
+    def cache():
+        endpoint = cluster_of(elasticache, cluster)["CacheNodes"][0]["Endpoint"]
+        return redis.Redis(endpoint["Address"], endpoint["Port"])
+
+    def is_available():
+        return cluster_of(elasticache, cluster)["CacheClusterStatus"] == "available"
+
+    wait_for("the cache", is_available)
+    cache().set("marker", cluster)
+    region.down()
+    (dump,) = (file for file in region.root.glob("*/hosts/cache-node-*/data/*/dump.rdb") if cluster.encode() in file.read_bytes())
+    dump.write_bytes(b"REDIS0099" + dump.read_bytes()[9:])
+    region.up()
+    wait_for("the cause", lambda: "another version of Redis" in str(elasticache.describe_events(SourceIdentifier=cluster)))
+    elasticache.reboot_cache_cluster(CacheClusterId=cluster, CacheNodeIdsToReboot=["0001"])
+    wait_for("the cache", is_available)
+    assert cache().get("marker") is None
     elasticache.delete_cache_cluster(CacheClusterId=cluster)

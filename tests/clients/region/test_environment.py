@@ -98,7 +98,7 @@ def test_doctor_names_what_is_missing_and_fails_only_for_what_is_required(tmp_pa
     assert states.pop("region") == "ok" and states.pop("instances") and states.pop("functions"), report
     assert set(states.values()) == {"missing"}, report
     assert "Redis 6.0.16 is too old" in report and "HAProxy 2.4.24-0ubuntu0.22.04.1 is too old" in report
-    assert re.search(r"apt-get install .*memcached .*postgresql", report)
+    assert re.search(r"apt-get install .*postgresql", report) and re.search(r"link \S+/memcached there", report)
     assert output(*doctor, "--packages", "--require", "encrypted-databases,redis", **machine) == "postgresql\n"
     assert call(*doctor, "--require", "memcached", **machine).returncode == 1
 

@@ -1,7 +1,7 @@
 //! The part of creating a cache that replication groups and cache clusters share.
 
 use crate::admission;
-use crate::aliases::{VALKEY, alias_of_installed};
+use crate::aliases::{VALKEY, alias_of_installed, is_offered};
 use crate::conditions;
 use crate::describe::engine_name;
 use crate::events::cache_event;
@@ -196,11 +196,13 @@ impl CreateOptions {
         memory_bytes(&node_type)?;
         let (version, mut requested_zones) =
             (self.engine_version.as_deref().filter(|_| alias.is_none()), new.zones.clone());
+        // Any other version of Redis is refused below, whatever the hosts have.
+        let preferred = version.filter(|version| engine != Engine::Redis || is_offered(engine, version));
         if new.is_single_az && requested_zones.is_empty() {
-            let (first, _) = ctx.hosts.choose_hosts(engine, version, 1, &[], &[]).await?;
+            let (first, _) = ctx.hosts.choose_hosts(engine, preferred, 1, &[], &[]).await?;
             requested_zones = ctx.hosts.zone_repeated(&first, new.count);
         }
-        let (members, installed) = ctx.hosts.choose_hosts(engine, version, new.count, &[], &requested_zones).await?;
+        let (members, installed) = ctx.hosts.choose_hosts(engine, preferred, new.count, &[], &requested_zones).await?;
         let alias = if alias.is_some() { alias } else { alias_of_installed(engine, &installed, version)? };
         let mut zone_names = new.zones.iter().chain(new.shards.iter().flat_map(|shard| &shard.zones));
         let uses_aws_zone_names = zone_names.any(|zone| zones::is_aws_name(&ctx.hosts.region, zone));

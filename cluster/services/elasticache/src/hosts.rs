@@ -5,7 +5,7 @@ use crate::health::{self, Health, MemberHealth, Observation};
 use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_cache_contract::servers::{
-    CACHES, MEMBERS_MAX, NodeRequest, NodeResponse, Published, READERS, Report, Role,
+    CACHES, MEMBERS_MAX, NodeRequest, NodeResponse, Published, READERS, Report, Role, VALKEY_PREFIX,
 };
 use breakwater_cache_contract::shards::Shard;
 use breakwater_failover::{HostReports, ServerState};
@@ -164,20 +164,24 @@ impl Hosts {
         let version_on = |host: &HostReport| {
             host.engines.iter().find(|(installed, _)| *installed == engine).map(|(_, installed)| installed.clone())
         };
-        let hosts_with = |version: Option<&str>| -> Vec<(&NodeName, &HostReport)> {
-            let has_version = |host| version_on(host).is_some_and(|installed| matches_version(&installed, version));
-            responses.iter().filter(|(_, host)| has_version(host)).collect()
+        let hosts_with = |accepts: &dyn Fn(&str) -> bool| -> Vec<(&NodeName, &HostReport)> {
+            responses.iter().filter(|(_, host)| version_on(host).is_some_and(|own| accepts(&own))).collect()
         };
-        let candidates =
-            Some(hosts_with(version)).filter(|hosts| !hosts.is_empty()).unwrap_or_else(|| hosts_with(None));
-        let Some((_, first)) = candidates.first() else {
+        let mut candidates = hosts_with(&|installed| matches_version(installed, version));
+        if let Some(version) = version.filter(|_| candidates.is_empty()) {
+            candidates = hosts_with(&|installed| can_load(installed, version));
+        }
+        let Some(&(_, first)) = candidates.first() else {
             if let Some(host) = responses.keys().next() {
                 self.check_program(host, engine).await?;
             }
-            let message = format!("No available host has {} installed.", engine_name(engine));
+            let version = version.map(|version| format!(", in a version that can load the data of {version}"));
+            let message =
+                format!("No available host has {} installed{}.", engine_name(engine), version.unwrap_or_default());
             return Err(AwsError::client(NO_CAPACITY, message));
         };
         let version = version_on(first).unwrap_or_default();
+        candidates.retain(|(_, host)| version_on(host).is_some_and(|own| is_valkey(&own) == is_valkey(&version)));
         let mut members = existing.to_vec();
         for index in 0..count {
             let zone = requested.get(index).map(|zone| zones::own_name(&self.region, zone));
@@ -286,4 +290,13 @@ pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
     requested.is_none_or(|requested| {
         version.strip_prefix(requested).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     })
+}
+
+fn is_valkey(version: &str) -> bool {
+    version.starts_with(VALKEY_PREFIX)
+}
+
+/// Whether one version can replicate from another. Valkey and Redis have had different formats since Redis 7.4.
+fn can_load(installed: &str, source: &str) -> bool {
+    is_valkey(installed) == is_valkey(source) || ["7.0", "7.2"].iter().any(|old| matches_version(source, Some(old)))
 }

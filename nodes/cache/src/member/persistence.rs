@@ -15,6 +15,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 
 const STATE: &str = "state.json";
+const FOREIGN_DATA_MESSAGES: [&str; 2] = ["Wrong signature trying to load DB", "Can't handle RDB format version"];
 
 /// Stored next to the RDB file that a graceful shutdown saved.
 #[derive(Serialize, Deserialize)]
@@ -51,6 +52,14 @@ async fn stop_server(session: &Session, server: Server, saves: bool) -> bool {
 }
 
 impl Member {
+    /// Replaces the error if the server's log ends with a refusal of its data.
+    pub(super) fn explain_failed_start(&self, error: CacheError) -> CacheError {
+        let [log, _] = crate::logs::files(&self.host, &self.key);
+        let log = fs::read_to_string(log).unwrap_or_default();
+        let is_refusal = |line: &str| FOREIGN_DATA_MESSAGES.iter().any(|message| line.contains(message));
+        if log.lines().rev().take(3).any(is_refusal) { CacheError::ForeignData } else { error }
+    }
+
     /// Whether the saved data is current, because no other primary has accepted writes since.
     pub(super) fn has_current_saved_data(&self, record: &CacheRecord) -> bool {
         let saved =
