@@ -120,6 +120,7 @@ impl Process {
         let files = shared.files.iter().filter(|(.., language)| language.is_none_or(|only| only == runtime.language));
         mounts.extend(files.map(|(path, target, _)| (path.clone(), (*target).to_owned())));
         let network_variables = network::environment_variables(host, &invocation.account);
+        let uses_system = cache.uses_system(runtime);
         let launch = Launch {
             root: cache.root.clone(),
             mounts,
@@ -128,7 +129,7 @@ impl Process {
             legacy_cgroups: cgroup.paths.legacy.clone(),
             owner: host.sandbox.first_instance_id() + FIRST_OWNER + ((shared.owner_offset + id) % OWNERS) as u32,
             command: variables::command(runtime, setup),
-            variables: variables::variables(runtime, setup, invocation, log_stream, network_variables),
+            variables: variables::variables(runtime, uses_system, setup, invocation, log_stream, network_variables),
         };
         // The message fits the socket's buffer, so this doesn't block.
         channel.send(&launch)?;

@@ -33,6 +33,7 @@ pub fn command(runtime: Runtime, setup: &Setup) -> Vec<String> {
 /// The user's variables replace the defaults and those of the `network`, but none that AWS reserves.
 pub fn variables(
     runtime: Runtime,
+    uses_system: bool,
     setup: &Setup,
     invocation: &Invocation,
     log_stream: &str,
@@ -43,8 +44,9 @@ pub fn variables(
     set("LANG", "C.UTF-8");
     set("TZ", ":UTC");
     set("PATH", "/var/lang/bin:/usr/local/bin:/usr/bin/:/bin:/opt/bin");
-    // The interpreter finds its libraries by itself. The system's programs must not load those.
-    set("LD_LIBRARY_PATH", "/var/task:/var/task/lib:/opt/lib");
+    // A downloaded interpreter finds its libraries by itself. The system's come first, as at AWS, so no layer replaces them.
+    let system = format!("/usr/lib/{}-linux-gnu:/usr/lib64:", std::env::consts::ARCH);
+    set("LD_LIBRARY_PATH", &format!("{}/var/task:/var/task/lib:/opt/lib", if uses_system { &system } else { "" }));
     set("AWS_XRAY_CONTEXT_MISSING", "LOG_ERROR");
     match runtime.language {
         Language::Python => set("PYTHONPATH", "/var/runtime"),

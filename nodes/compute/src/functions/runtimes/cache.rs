@@ -78,10 +78,14 @@ impl Cache {
     pub fn mounts(&self, runtime: Runtime) -> Vec<(PathBuf, String)> {
         let Some(directory) = self.directory(runtime) else { return Vec::new() };
         let mut mounts = Vec::from(["lang", "runtime"].map(|name| (directory.join(name), format!("/var/{name}"))));
-        if directory == self.runtimes[&runtime].system {
+        if self.uses_system(runtime) {
             mounts.extend(system::mounts(&self.root));
         }
         mounts
+    }
+
+    pub fn uses_system(&self, runtime: Runtime) -> bool {
+        self.directory(runtime).is_some_and(|directory| directory == self.runtimes[&runtime].system)
     }
 
     fn lacks(&self, runtime: Runtime) -> bool {
