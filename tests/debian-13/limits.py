@@ -28,9 +28,9 @@ def check_function_memory() -> None:
     eventually("the function responds", lambda: invoke("ping") == "alive")
     assert invoke("allocate")["errorType"] == "Runtime.OutOfMemory"
     eventually("the function responds after exceeding its memory", lambda: invoke("ping") == "alive")
-    # An ordinary user's /tmp is in memory too.
-    limits = {int(file.read_text()) for file in SCOPE.glob("breakwater-compute-*/functions/*/*/memory.max")}
-    assert limits == {(128 + 512) * MIB}, limits
+    # An ordinary user's /tmp is in memory too, and has up to 512 MiB.
+    (limit,) = {int(file.read_text()) for file in SCOPE.glob("breakwater-compute-*/functions/*/*/memory.max")}
+    assert 128 * MIB < limit <= (128 + 512) * MIB, limit
 
 
 def check_function_processes() -> None:
