@@ -107,7 +107,7 @@ def test_doctor_names_what_is_missing_and_fails_only_for_what_is_required(tmp_pa
     assert busy.returncode == 1 and f"port {FRONT + offset} is in use" in busy.stdout
     assert not (folder / "r").exists()
     # The ports of the running region are its own.
-    assert output(BREAKWATER, "doctor", "--require", "all,mariadb").startswith("ok ")
+    assert output(BREAKWATER, "doctor", "--require", "postgresql,mariadb,redis,memcached").startswith("ok ")
 
 
 @pytest.fixture

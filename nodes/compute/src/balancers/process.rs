@@ -65,7 +65,8 @@ pub fn check_program() -> Result<String> {
         let mut command = Command::new(&path);
         command.args(["-c", "-f", "/dev/stdin"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
-        child.stdin.take().context("the pipe is missing")?.write_all(super::sample::render().as_bytes())?;
+        // A program that exits without reading reports its own reason.
+        let _ = child.stdin.take().map(|mut pipe| pipe.write_all(super::sample::render().as_bytes()));
         let output = child.wait_with_output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         let reason = errors.lines().find(|line| line.contains("[ALERT]")).unwrap_or(errors.trim());
